@@ -22,9 +22,6 @@ const PROBE_EVERY: Duration = Duration::from_millis(250);
 const WELL_FOR: u32 = 4;
 
 /// Probes all servers until all has been well for a while. Run it on a client's machine.
-///
-/// # Errors
-/// The violation.
 pub async fn check(world: World) -> Result<(), String> {
     let (began, election) = (Instant::now(), Duration::from_millis(world.plan().election_timeout_ms_max));
     let timeouts = if world.drops_large() { TIMEOUTS_WITH_LOST_ENTRIES } else { TIMEOUTS };
@@ -70,9 +67,6 @@ pub async fn check(world: World) -> Result<(), String> {
 }
 
 /// Writes and reads through this member alone.
-///
-/// # Errors
-/// If it refuses, or doesn't answer within `limit`.
 pub async fn serves(id: u64, limit: Duration) -> Result<(), String> {
     let calls = async {
         let mut kv = KvClient::connect(endpoint(id)).await.map_err(|error| error.to_string())?;

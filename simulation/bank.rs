@@ -132,10 +132,10 @@ pub const EXPECTED: &[Expected] = expected! {
     ZkWatchStays, ZooKeeper, false, ["zk_watches"], "A one-shot watch stays after it has fired.";
     ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"], "A server restores watches without comparing zxids.";
     ZkLocalSequence, ZooKeeper, false, ["zk_lock"], "Each connection numbers its sequential nodes itself.";
-    PredecessorMissed, Moments, false, ["one_owner", "linearizable_locks"], "A search for a claim's predecessor considers only the waiters.";
-    PutProclaimsUnseen, Moments, false, ["told_in_time"], "A put that changes a leader's value wakes no observer.";
-    FirstAnswerForgotten, Moments, false, ["one_effect"], "A retried write is denied, although its first attempt took effect.";
-    NestedSessionUnchecked, Moments, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
+    PredecessorMissed, Calm, false, ["one_owner", "linearizable_locks"], "A search for a claim's predecessor considers only the waiters.";
+    PutProclaimsUnseen, Calm, false, ["told_in_time"], "A put that changes a leader's value wakes no observer.";
+    FirstAnswerForgotten, Default, false, ["one_effect"], "A retried write is denied, although its first attempt took effect.";
+    NestedSessionUnchecked, Calm, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
     RefusalsMisplaced, Moments, false, ["one_effect"], "A full state gives several refusals of one entry to the wrong requests.";
     OnceMarkNotKept, Fleet(Once), false, ["once"], "The record of a finished run is deleted with its caller's session.";
     SnapshotDropsEvents, Moments, false, ["watches"], "A snapshot drops the events that a watch hasn't delivered yet.";
@@ -144,15 +144,15 @@ pub const EXPECTED: &[Expected] = expected! {
     PartCountsAsWhole, Moments, false, ["watches"], "A member that stops between two parts tells the client to resume after their revision.";
     LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when it has waited for a leader in vain.";
     ClockSetBack, Moments, false, ["stamps", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
-    ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
+    ReadJoinsRound, Default, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
     LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
     OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
     OldestVersionMissing, Moments, false, ["reads", "revision_order"], "After a snapshot, a read at the oldest revision returns the next revision's data.";
     ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "When two sessions are renewed exactly at their deadline, the second one survives.";
-    ExpiryWakesNobody, Moments, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
-    RestoreKeepsWaiters, Moments, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
-    RestoreWithoutJump, Moments, false, ["restores"], "A restore continues with the backup's revision.";
-    RestoreKeepsDeadlines, Moments, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
+    ExpiryWakesNobody, Calm, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
+    RestoreKeepsWaiters, Calm, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
+    RestoreWithoutJump, Calm, false, ["restores"], "A restore continues with the backup's revision.";
+    RestoreKeepsDeadlines, Calm, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
     LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last refusal of a plain put, although an earlier attempt may be done.";
     LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
     SnapshotProvesMembership, Mishaps, false, ["raft"], "A member that has lost its log takes part, because it has a snapshot.";
@@ -175,7 +175,7 @@ pub const EXPECTED: &[Expected] = expected! {
     ReadersVoteNotCompared, Calm, true, ["scenario"], "A leader takes a follower's request as a confirmation, whatever its vote.";
     ReadersVoteKept, Calm, true, ["scenario"], "The vote in a follower's request also confirms later reads.";
     AnyFollowerConfirms, Calm, true, ["scenario"], "One follower's request confirms its read, also among five voters.";
-    OldAnswerConfirms, Calm, false, ["revision_order", "linearizable_keys"], "An answer from before a leader's pause confirms a read after it.";
+    OldAnswerConfirms, Calm, true, ["majorities", "revision_order", "linearizable_keys"], "An answer from before a leader's pause confirms a read after it.";
     OnlyHashesCompared, Calm, false, ["progress"], "A member whose log differs only in entries without effect isn't quarantined.";
     FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"], "A founder asks for votes before it takes part.";
     MinorityFollowerStaysReady, Calm, false, ["agreement"], "The follower of a leader without a majority stays ready.";
@@ -183,6 +183,11 @@ pub const EXPECTED: &[Expected] = expected! {
     StalledSnapshotAwaited, Calm, false, ["progress"], "A leader waits for a snapshot whose transfer stands still.";
     StartBeforeRelease, Calm, false, ["progress"], "The simulation starts a server before its old tasks have released sled's file.";
     FailingDiskNotExcused, Calm, false, ["progress"], "The simulation expects a server to keep running on a disk that fails.";
+    NoDriftAllowance, Default, true, ["trust"], "The client allows nothing for the drift of clocks.";
+    PauseCounted, Storm, true, ["leader_clock"], "The leader's clock counts a pause of its process.";
+    OpeningNotRenewed, Default, true, ["deadlines"], "A resent opening of a session is acknowledged without renewing it.";
+    GrantedAttemptDismissed, Default, true, ["one_owner"], "A higher attempt's withdrawal dismisses a lower attempt of a granted claim.";
+    OwnWriteMissed, Default, true, ["revision_order"], "A follower's stale read misses a write that the follower has acknowledged.";
 };
 
 /// Returns the expected result for a mistake.
@@ -216,7 +221,7 @@ impl Effort {
     #[must_use]
     pub fn quick_half(from: u64, jobs: usize) -> Self {
         let quick = EXPECTED.iter().filter(|expected| expected.quick);
-        Self { bugs: quick.map(|expected| expected.bug).collect(), from, starts: 1, seeds_max: 40, jobs }
+        Self { bugs: quick.map(|expected| expected.bug).collect(), from, starts: 1, seeds_max: 100, jobs }
     }
 
     /// Searches once for each mistake that only a special technique finds.
@@ -347,13 +352,13 @@ pub fn run_bank(
 /// when the mistake is disabled.
 #[cfg(madsim)]
 #[must_use]
-pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
+pub fn broken(expected: &Expected, seed: u64, seconds: Option<u32>, without: Option<Technique>) -> Option<String> {
     use std::sync::{Mutex, PoisonError};
 
     use crate::run::{Options, run};
 
     /// Everything that determines a run without a mistake.
-    type Setup = (Option<&'static str>, Profile, u64, u32, Option<Technique>);
+    type Setup = (Option<&'static str>, Profile, u64, Option<u32>, Option<Technique>);
     /// The results of those runs. The searches for most mistakes need the same ones.
     static CONTROLS: Mutex<BTreeMap<Setup, Vec<String>>> = Mutex::new(BTreeMap::new());
 

@@ -21,7 +21,7 @@ use ringfence_simulation::{
     },
     run::{Options, Outcome, run},
     scenarios,
-    schedule::{Profile, Schedule, draw::SECONDS, shrink::Shrink},
+    schedule::{Profile, Schedule, shrink::Shrink},
     several::several,
     techniques::Technique,
     workload::{coordination, patterns, redis, zookeeper},
@@ -133,8 +133,8 @@ fn depends_on(arguments: &Arguments) -> Vec<String> {
     if let Some(profile) = arguments.profile {
         words.extend(["--profile".to_owned(), profile.name().to_owned()]);
     }
-    if arguments.seconds != SECONDS {
-        words.extend(["--seconds".to_owned(), arguments.seconds.to_string()]);
+    if let Some(seconds) = arguments.seconds {
+        words.extend(["--seconds".to_owned(), seconds.to_string()]);
     }
     if let Some(bug) = arguments.bug {
         words.extend(["--bug".to_owned(), bug.name().to_owned()]);

@@ -20,21 +20,15 @@ pub struct Difference {
 
 /// Runs the same seed in two child processes, and compares their traces. Returns the number of
 /// lines if the traces are equal, and otherwise the first difference.
-///
-/// # Errors
-/// If a process can't be run, or a trace can't be read.
 pub fn compare(seed: u64, arguments: &[String]) -> io::Result<Result<u64, Difference>> {
-    let paths = ["first", "second"].map(|which| file(seed, which));
+    let name = format!("ringfence-simulation-{}-{seed}", std::process::id());
+    let paths = ["first", "second"].map(|which| std::env::temp_dir().join(format!("{name}-{which}.trace")));
     let ran = both(seed, arguments, &paths).and_then(|()| first_difference(&paths[0], &paths[1]));
     for path in &paths {
         // A leftover file in the temporary directory does no harm.
         let _ = std::fs::remove_file(path);
     }
     ran
-}
-
-fn file(seed: u64, which: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("ringfence-simulation-{}-{seed}-{which}.trace", std::process::id()))
 }
 
 fn both(seed: u64, arguments: &[String], paths: &[PathBuf; 2]) -> io::Result<()> {
@@ -53,11 +47,7 @@ fn both(seed: u64, arguments: &[String], paths: &[PathBuf; 2]) -> io::Result<()>
     processes.iter_mut().try_for_each(|process| process.wait().map(drop))
 }
 
-/// Finds the first line in which two traces differ.
-///
-/// # Errors
-/// A trace can't be read.
-pub fn first_difference(first: &Path, second: &Path) -> io::Result<Result<u64, Difference>> {
+fn first_difference(first: &Path, second: &Path) -> io::Result<Result<u64, Difference>> {
     let open = |path| File::open(path).map(|file| BufReader::new(file).lines());
     let (mut first, mut second) = (open(first)?, open(second)?);
     let mut line = 0;
@@ -91,10 +81,8 @@ mod tests {
     fn the_first_line_that_differs_is_found() {
         assert_eq!(compared("a\nb\n", "a\nb\n"), Ok(2));
         let words = |word: &str| Some(word.to_owned());
-        assert_eq!(
-            compared("a\nb\nd\n", "a\nc\nd\n"),
-            Err(Difference { line: 2, first: words("b"), second: words("c") })
-        );
+        let second_line = Difference { line: 2, first: words("b"), second: words("c") };
+        assert_eq!(compared("a\nb\nd\n", "a\nc\nd\n"), Err(second_line));
         assert_eq!(compared("a\n", "a\nb\n"), Err(Difference { line: 2, first: None, second: words("b") }));
     }
 }

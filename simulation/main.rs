@@ -6,7 +6,7 @@ use clap::Parser;
 use ringfence_probes::Bug;
 use ringfence_simulation::{
     bank::EXPECTED,
-    schedule::{Fault, Profile, Schedule, draw::SECONDS},
+    schedule::{Fault, Profile, Schedule},
     techniques::Technique,
 };
 
@@ -29,13 +29,13 @@ struct Arguments {
     /// Run this many seeds in parallel. The default is the number of processors.
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
-    /// Draw all faults from this profile: see --list. By default the seed determines the profile:
-    /// any forty consecutive seeds cover every profile, and 17 of the forty use `default`.
+    /// Draw all faults from this profile: see --list. By default the seed determines the profile.
     #[arg(long, value_name = "PROFILE", value_parser = profile)]
     profile: Option<Profile>,
-    /// Inject faults for this many simulated seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
-    seconds: u32,
+    /// Run long seeds, which have a little of everything, with faults for this many simulated
+    /// seconds. By default most seeds are small.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    seconds: Option<u32>,
     /// Run this seed.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
@@ -118,8 +118,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if let Some(seed) = arguments.print_schedule {
-        let profile = arguments.profile.unwrap_or(Profile::of_seed(seed));
-        print!("{}", Schedule::draw(seed, profile, arguments.seconds));
+        print!("{}", Schedule::of_seed(seed, arguments.profile, arguments.seconds));
         return ExitCode::SUCCESS;
     }
     work(&arguments)

@@ -1,7 +1,8 @@
 //! Runs one seed in one world, in phases:
 //!
 //! 1. The clients work while faults strike the cluster.
-//! 2. A majority of the servers is repaired, and must serve although all other faults last.
+//! 2. A majority of the servers is repaired, and must serve although all other faults last. Most
+//!    small seeds skip this phase.
 //! 3. The rest is repaired. Every operation must work, and all servers must reach the same state.
 //! 4. In some seeds, a majority of the servers then lose their disks. The cluster must then refuse
 //!    to work.
@@ -30,7 +31,7 @@ use crate::{
     checkers::{self, Broken, NO_PANIC, Verdict},
     history::{Fault, History, Liveness, Recorder, Time},
     report::{Figures, Run},
-    schedule::{Injector, Profile, Schedule, draw::SECONDS, lasting, operator::Operator, simulated::SimulatedTarget},
+    schedule::{Injector, Profile, Schedule, lasting, operator::Operator, simulated::SimulatedTarget},
     techniques::Technique,
     trace::{To, Trace},
     workload::{self, Stop, Weights, Workers, patterns::Fleet},
@@ -53,12 +54,12 @@ const POLL: Duration = Duration::from_millis(250);
 pub(crate) const STACK: usize = 16 << 20;
 
 /// The options for running a seed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The profile from which the faults are drawn. `None` leaves the choice to the seed.
     pub profile: Option<Profile>,
-    /// For how many simulated seconds faults are injected.
-    pub seconds: u32,
+    /// For how many simulated seconds faults are injected. `None` leaves the size to the seed.
+    pub seconds: Option<u32>,
     /// The planted mistake to enable.
     pub bug: Option<Bug>,
     /// A technique to leave out.
@@ -71,21 +72,6 @@ pub struct Options {
     pub trace_to: Option<PathBuf>,
     /// Includes all debug messages in the trace. Setting `print` or `trace_to` also enables this.
     pub detail: bool,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            profile: None,
-            seconds: SECONDS,
-            bug: None,
-            without: None,
-            schedule: None,
-            print: false,
-            trace_to: None,
-            detail: false,
-        }
-    }
 }
 
 /// The result of running a seed.
@@ -127,7 +113,7 @@ impl Outcome {
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     capture_panics();
-    let drawn = || Schedule::draw(seed, options.profile.unwrap_or(Profile::of_seed(seed)), options.seconds);
+    let drawn = || Schedule::of_seed(seed, options.profile, options.seconds);
     let mut schedule = options.schedule.clone().unwrap_or_else(drawn);
     if let Some(technique) = options.without {
         technique.remove_from(&mut schedule);
@@ -274,7 +260,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             (history, vec![Broken { checker, at, what }])
         }
     };
-    let history = History { complaints: trace.complaints(), ..history };
+    let history = History { complaints: trace.complaints(), calm_until: schedule.calm_ms() * 1_000_000, ..history };
     history_lines(&trace, &history);
     let mut verdict = checkers::check(&history);
     verdict.broken.retain(|broken| Some(broken.checker) != options.without.and_then(Technique::checker));
@@ -330,6 +316,19 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
     }
 }
 
+fn weights(schedule: &Schedule) -> Weights {
+    let mut rng = SmallRng::seed_from_u64(schedule.seed);
+    let weights = if schedule.is_small { Weights::draw_small(&mut rng) } else { Weights::draw(&mut rng) };
+    match (schedule.profile, schedule.is_small) {
+        (Profile::Moments, false) => weights.with_every_kind(),
+        (Profile::ZooKeeper | Profile::Redis, true) => weights.without_workers(),
+        (Profile::Redis, false) => weights.beside_redis(!schedule.seed.is_multiple_of(3)),
+        (Profile::Sets, true) => weights.without_workers().beside_sets(),
+        (Profile::Sets, false) => weights.beside_sets(),
+        _ => weights,
+    }
+}
+
 /// The programs on the client machines.
 enum Clients {
     Workers(Workers),
@@ -339,38 +338,41 @@ enum Clients {
 /// Runs a world to its end. Returns its history, and the violations that the history can't show.
 async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (History, Vec<Broken>) {
     let world = World::start(plan, recorder);
-    let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
-    let weights = match schedule.profile {
-        Profile::Moments => weights.with_every_kind(),
-        Profile::Redis => weights.beside_redis(!schedule.seed.is_multiple_of(3)),
-        Profile::Sets => weights.beside_sets(),
-        _ => weights,
-    };
+    let stop = Stop::new();
     let faults = Injector::start(Arc::new(SimulatedTarget::new(&world)), schedule);
     let mut clients = match schedule.profile {
         Profile::Fleet(pattern) => Clients::Fleet(Fleet::start(&world, pattern)),
-        _ => Clients::Workers(workload::start(&world, &weights, schedule.seed, Stop::new())),
+        _ => Clients::Workers(workload::start(&world, &weights(schedule), schedule.seed, stop.clone())),
     };
     tokio::time::sleep(Duration::from_secs(schedule.seconds.into())).await;
 
     faults.end();
     info!("no more faults");
+    if schedule.is_small {
+        stop.stop();
+    }
     let mut wrong = Vec::new();
-    // A bare majority couldn't work if it included a member whose state has diverged.
-    let core = if schedule.profile == Profile::Lies { None } else { lasting::mend_core(&world, &faults).await };
-    if core.is_some() {
-        info!(?core, "a majority is mended");
-        if let Err(what) = world.on_client(1, availability::check(world.clone())).await {
-            wrong.push(Broken { checker: "progress", at: world.recorder().now(), what });
+    let mut unless_done = |result: Result<(), String>| {
+        wrong.extend(result.err().map(|what| Broken { checker: "progress", at: world.recorder().now(), what }));
+    };
+    let core = match schedule.profile {
+        // A bare majority couldn't work if it included a member whose state has diverged.
+        Profile::Lies => None,
+        _ if !schedule.has_long_ending() => lasting::mend_all(&world, &faults).await,
+        _ => {
+            let core = lasting::mend_core(&world, &faults).await;
+            if core.is_some() {
+                info!(?core, "a majority is mended");
+                unless_done(world.on_client(1, availability::check(world.clone())).await);
+                faults.mend_all().await;
+                if let Some(voters) = lasting::voters_for_slow_snapshot(&world, &faults) {
+                    unless_done(crate::slow_snapshot::check(&world, voters).await);
+                }
+            }
+            core
         }
-    }
+    };
     faults.mend_all().await;
-    if let Some(voters) = core.as_ref().and_then(|_| lasting::voters_for_slow_snapshot(&world, &faults)) {
-        if let Err(what) = crate::slow_snapshot::check(&world, voters).await {
-            wrong.push(Broken { checker: "progress", at: world.recorder().now(), what });
-        }
-        faults.mend_all().await;
-    }
     info!("everything is mended");
     if let Clients::Workers(workers) = &mut clients {
         workers.finish().await;
@@ -385,15 +387,12 @@ async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (Hist
         workload::redis::liveness(&world, WORKS_WITHIN).await;
     }
     if let (Clients::Workers(workers), true) = (&clients, world.plan().sets) {
-        workload::coordination::calm_period(workers).await;
+        workload::coordination::calm_period(workers, schedule.has_long_ending()).await;
     }
-    let finished = match clients {
+    unless_done(match clients {
         Clients::Workers(ref mut workers) => workload::final_read(workers).await,
         Clients::Fleet(fleet) => fleet.finish().await,
-    };
-    if let Err(what) = finished {
-        wrong.push(Broken { checker: "progress", at: world.recorder().now(), what });
-    }
+    });
     same_state(&world, operator).await;
     world.record_logs();
     let voters = operator.settled();

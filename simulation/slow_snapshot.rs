@@ -27,9 +27,6 @@ const OTHER_STEPS: Duration = Duration::from_secs(20);
 
 /// Checks that the cluster serves after one transfer. All `voters` must work at first. Leaves a
 /// minority of them down.
-///
-/// # Errors
-/// The violation.
 pub async fn check(world: &World, mut voters: Vec<u64>) -> Result<(), String> {
     for id in voters.clone() {
         world.on_client(1, until("a write", move || serves(id, OTHER_STEPS))).await?;

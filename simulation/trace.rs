@@ -6,10 +6,7 @@ use std::{
     fmt::{self, Write},
     fs::File,
     io::{BufWriter, Write as _},
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -38,20 +35,21 @@ pub enum To {
 /// A handle to a growing trace. All clones refer to the same trace.
 #[derive(Clone)]
 pub struct Trace {
-    inner: Arc<Inner>,
+    to: Arc<To>,
+    detail: bool,
+    inner: Arc<Mutex<Inner>>,
 }
 
+#[derive(Default)]
 struct Inner {
-    to: To,
-    detail: bool,
-    lines: AtomicU64,
-    spans: AtomicU64,
-    hash: Mutex<Xxh3>,
+    lines: u64,
+    spans: u64,
+    hash: Xxh3,
     /// The last line and its time.
-    last: Mutex<(Duration, String)>,
+    last: (Duration, String),
     /// The servers' warnings, indexed by the server and by the warning's text with its digits
     /// removed.
-    complaints: Mutex<BTreeMap<(Server, String), Complaint>>,
+    complaints: BTreeMap<(Server, String), Complaint>,
 }
 
 impl Trace {
@@ -59,67 +57,57 @@ impl Trace {
     /// Otherwise it includes only Ringfence's info messages and all warnings, which is much faster.
     #[must_use]
     pub fn new(to: To, detail: bool) -> Self {
-        let inner = Inner {
-            to,
-            detail,
-            lines: AtomicU64::new(0),
-            spans: AtomicU64::new(0),
-            hash: Mutex::new(Xxh3::new()),
-            last: Mutex::default(),
-            complaints: Mutex::default(),
-        };
-        Self { inner: Arc::new(inner) }
+        Self { to: Arc::new(to), detail, inner: Arc::default() }
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Hash of all lines so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        self.inner.hash.lock().unwrap_or_else(PoisonError::into_inner).digest()
+        self.inner().hash.digest()
     }
 
     /// Returns the last line and its simulated time, to diagnose a world that hangs.
     #[must_use]
     pub fn last(&self) -> (Duration, String) {
-        self.inner.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner().last.clone()
     }
 
     /// Returns the servers' warnings so far.
     #[must_use]
     pub fn complaints(&self) -> Vec<Complaint> {
-        self.inner.complaints.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.inner().complaints.values().cloned().collect()
     }
 
     fn complain(&self, elapsed: Duration, what: &str) {
         let Some(Machine::Server(server)) = world::here() else { return };
         let at = Time::try_from(elapsed.as_nanos()).unwrap_or(Time::MAX);
         let kind = what.chars().filter(|letter| !letter.is_ascii_digit()).collect();
-        let mut complaints = self.inner.complaints.lock().unwrap_or_else(PoisonError::into_inner);
+        let complaints = &mut self.inner().complaints;
         let new = || Complaint { server, first: at, last: at, times: 0, what: what.to_owned() };
         let complaint = complaints.entry((server, kind)).or_insert_with(new);
         complaint.last = at;
         complaint.times += 1;
     }
 
-    /// Returns the number of lines so far.
     #[must_use]
     pub fn lines(&self) -> u64 {
-        self.inner.lines.load(Ordering::Relaxed)
+        self.inner().lines
     }
 
-    /// Appends a line.
     pub fn add(&self, line: &str) {
-        self.inner.lines.fetch_add(1, Ordering::Relaxed);
-        let mut hash = self.inner.hash.lock().unwrap_or_else(PoisonError::into_inner);
-        hash.update(line.as_bytes());
-        hash.update(b"\n");
-        match &self.inner.to {
+        let mut inner = self.inner();
+        inner.lines += 1;
+        inner.hash.update(line.as_bytes());
+        inner.hash.update(b"\n");
+        match &*self.to {
             To::Nowhere => {}
             To::Stderr => eprintln!("{line}"),
             // Ignore a failed write. The user will notice that the file is truncated.
-            To::File(file) => {
-                let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
-                let _ = writeln!(file, "{line}");
-            }
+            To::File(file) => _ = writeln!(file.lock().unwrap_or_else(PoisonError::into_inner), "{line}"),
         }
     }
 }
@@ -127,7 +115,7 @@ impl Trace {
 impl Subscriber for Trace {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let level = match TARGETS.iter().position(|target| metadata.target().starts_with(target)) {
-            Some(_) if self.inner.detail => Level::DEBUG,
+            Some(_) if self.detail => Level::DEBUG,
             Some(0) => Level::INFO,
             Some(_) => Level::WARN,
             None => return false,
@@ -136,7 +124,9 @@ impl Subscriber for Trace {
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(self.inner.spans.fetch_add(1, Ordering::Relaxed) + 1)
+        let mut inner = self.inner();
+        inner.spans += 1;
+        span::Id::from_u64(inner.spans)
     }
 
     fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
@@ -155,7 +145,7 @@ impl Subscriber for Trace {
             self.complain(elapsed, &line[begin..]);
         }
         self.add(&line);
-        *self.inner.last.lock().unwrap_or_else(PoisonError::into_inner) = (elapsed, line);
+        self.inner().last = (elapsed, line);
     }
 
     fn enter(&self, _: &span::Id) {}

@@ -113,8 +113,6 @@ mod tests {
     use super::{super::hand::*, check};
     use crate::history::*;
 
-    const SECOND: Time = 1_000_000_000;
-
     /// Builds a history in which server 1 applies entries with the hashes `first`, and server 2
     /// with the hashes `second`, at one entry per second. Server 1 is always ready. Server 2 is
     /// ready for the first `ready_until` seconds.

@@ -68,12 +68,15 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for session in &entry.closed {
             sessions.remove(session);
         }
-        // `opened` lists only a session's first opening, and a late request can open it again.
+        // `opened` lists only a session's first opening. A later one renews it, or opens it again.
         for (session, ttl_ms) in &entry.alive {
-            sessions.entry(*session).or_insert_with(|| {
-                renewed.entry(*session).or_default().push(at);
-                Session { ttl_ms: *ttl_ms, deadline_ms: clock_ms + ttl_ms }
-            });
+            sessions.insert(*session, Session { ttl_ms: *ttl_ms, deadline_ms: clock_ms + ttl_ms });
+            renewed.entry(*session).or_default().push(at);
+        }
+        for (id, remaining_ms) in &entry.remaining_ms {
+            if let Some(Session { ttl_ms, .. }) = sessions.get(id).filter(|session| session.ttl_ms != *remaining_ms) {
+                findings.broken(at, format!("entry {index} gave session {id} {remaining_ms} ms, not {ttl_ms} ms"));
+            }
         }
     }
     for Renewed { session, sent, acknowledged, .. } in &facts.history.renewals {
@@ -118,6 +121,18 @@ mod tests {
         rejects(check, &late, "is there after entry 3");
         late.entries.get_mut(&2).expect("the second entry").closed.push(7);
         accepts(check, &late);
+    }
+
+    #[test]
+    fn a_resent_opening_gives_the_whole_ttl() {
+        let resent = |remaining_ms| {
+            let mut history = session(1_500);
+            let (alive, remaining_ms) = (vec![(7, 1_000)], vec![(7, remaining_ms)]);
+            history.entries.insert(2, Entry { clock_ms: Some(500), alive, remaining_ms, ..Entry::default() });
+            history
+        };
+        accepts(check, &resent(1_000));
+        rejects(check, &resent(500), "500 ms, not 1000 ms");
     }
 
     #[test]

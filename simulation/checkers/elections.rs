@@ -44,21 +44,19 @@ mod tests {
     /// `told` lists the notifications that an observer receives, each as the leader's token and a
     /// revision.
     fn observed(told: &[(Option<u64>, u64)]) -> History {
-        let mut history = calls(vec![]);
         let first = claims("e", 1, 1, Mode::Exclusive, true);
         let second = claims("e", 2, 2, Mode::Exclusive, false);
-        log(&mut history, vec![(10, first), (20, second), (30, leaves("e", 1, 1, 3, &[("e", 2, 2)]))]);
-        let told = told.iter().map(|(leader, revision)| Observed {
+        let history = of_log(vec![(10, first), (20, second), (30, leaves("e", 1, 1, 3, &[("e", 2, 2)]))]);
+        let view = |&(leader, revision): &_| Observed {
             client: 1,
             observer: 1,
             at: 100,
             election: "e".into(),
-            leader: *leader,
+            leader,
             value: String::new(),
-            revision: *revision,
-        });
-        history.observed = told.collect();
-        history
+            revision,
+        };
+        History { observed: told.iter().map(view).collect(), ..history }
     }
 
     #[test]

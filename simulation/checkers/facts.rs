@@ -128,11 +128,9 @@ impl<'a> Facts<'a> {
     fn fill_claims(&mut self) {
         let history = self.history;
         for (&index, entry) in &history.entries {
-            let told = entry.claimed.iter().map(|(name, session, token, mode)| (name, session, token, Some(*mode)));
-            for (name, session, token, mode) in told {
+            for (name, session, token, mode) in &entry.claimed {
                 // Keep the first claim with this token, even if the token is wrongly issued again.
-                let claim = self.claim(name, *session, *token);
-                claim.mode = claim.mode.or(mode);
+                self.claim(name, *session, *token).mode.get_or_insert(*mode);
             }
             for (name, session, token) in &entry.granted {
                 self.claim(name, *session, *token).granted.get_or_insert(index);
@@ -188,6 +186,11 @@ impl<'a> Facts<'a> {
         self.applied_at(index).unwrap_or(self.history.end)
     }
 
+    /// Returns the time at which a revision was first applied, if the log has the revision.
+    pub fn made_at(&self, revision: u64) -> Option<Time> {
+        self.made_in.get(&revision).map(|index| self.shown_at(*index))
+    }
+
     /// Returns a time by which the entry with index `ended` had removed its claims. If that is
     /// unknown, returns the end time of the simulation. Ignores times inferred from grants, since a
     /// bug may have given a client its grant too early.
@@ -232,10 +235,8 @@ impl<'a> Facts<'a> {
 
     /// Returns the state's clock after the last entry that was applied by this time.
     pub fn clock_at(&self, at: Time) -> Option<u64> {
-        let entries = self.history.entries.iter().rev();
-        entries
-            .filter(|(index, _)| self.applied_at(**index).is_some_and(|then| then <= at))
-            .find_map(|(_, entry)| entry.clock_ms)
+        let was_applied = |index: u64| self.applied_at(index).is_some_and(|then| then <= at);
+        self.history.entries.iter().rev().find_map(|(index, entry)| entry.clock_ms.filter(|_| was_applied(*index)))
     }
 
     /// The leader at this moment, if one was observed.
@@ -249,10 +250,7 @@ impl<'a> Facts<'a> {
     /// can exist, because a server that was waiting for a leader may still propose a write whose
     /// caller has given up.
     pub fn last_revision(&self) -> u64 {
-        match self.history.last_revision {
-            0 => u64::MAX,
-            read => read,
-        }
+        if self.history.last_revision == 0 { u64::MAX } else { self.history.last_revision }
     }
 
     /// Returns the value that a key had at `revision`, and the revision that wrote this value.
@@ -300,10 +298,8 @@ impl<'a> Facts<'a> {
 
     /// Returns, in sorted order, every key that starts with `prefix` and was ever written.
     pub fn keys_under<'s>(&'s self, prefix: &'s str) -> impl Iterator<Item = &'a str> + 's {
-        self.by_key
-            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
-            .map(|(key, _)| *key)
-            .take_while(move |key| key.starts_with(prefix))
+        let later = self.by_key.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        later.map(|(key, _)| *key).take_while(move |key| key.starts_with(prefix))
     }
 }
 

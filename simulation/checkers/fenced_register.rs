@@ -100,8 +100,6 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    const X: Mode = Mode::Exclusive;
-
     /// Builds a history in which token 1 owns the lock until revision 4, and token 2 from then on.
     /// The calls write revisions 3 and 5.
     fn handed_over(list: Vec<Call>) -> History {
@@ -123,28 +121,23 @@ mod tests {
 
     #[test]
     fn tokens_of_owners_in_order_are_accepted() {
-        accepts(
-            check,
-            &handed_over(vec![
-                register(1, 15, 16, 1, done()),
-                register(2, 60, 61, 2, done()),
-                register(1, 70, 71, 1, refused()),
-                call(1, 25, 35, fenced("l", 1, "k", "v3"), wrote(3)),
-                call(2, 45, 55, fenced("l", 2, "k", "v5"), Ended::Unknown),
-                call(1, 60, 70, fenced("l", 1, "k", "w"), unchanged(5)),
-            ]),
-        );
+        let history = handed_over(vec![
+            register(1, 15, 16, 1, done()),
+            register(2, 60, 61, 2, done()),
+            register(1, 70, 71, 1, refused()),
+            call(1, 25, 35, fenced("l", 1, "k", "v3"), wrote(3)),
+            call(2, 45, 55, fenced("l", 2, "k", "v5"), Ended::Unknown),
+            call(1, 60, 70, fenced("l", 1, "k", "w"), unchanged(5)),
+        ]);
+        accepts(check, &history);
         // Concurrent writes may arrive in either order.
         accepts(check, &handed_over(vec![register(1, 50, 70, 1, done()), register(2, 55, 60, 2, done())]));
     }
 
     #[test]
     fn a_register_that_goes_back_is_rejected() {
-        rejects(
-            check,
-            &handed_over(vec![register(2, 60, 61, 2, done()), register(1, 70, 71, 1, done())]),
-            "after token 2",
-        );
+        let history = handed_over(vec![register(2, 60, 61, 2, done()), register(1, 70, 71, 1, done())]);
+        rejects(check, &history, "after token 2");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use super::{Broken, Facts, Findings};
 use crate::history::*;
 
+pub(super) const X: Mode = Mode::Exclusive;
+
 /// Runs a checker, and returns its violations.
 pub(super) fn broken(check: super::Checker, history: &History) -> Vec<Broken> {
     let mut findings = Findings::of("it");
@@ -44,7 +46,7 @@ pub(super) fn stale(key: &str, min_revision: u64) -> Action {
 }
 
 pub(super) fn acquire(lock: &str, mode: Mode, session: u64) -> Action {
-    Action::Acquire { lock: lock.into(), mode, session, suffix: String::new(), only_if_free: false }
+    Action::acquire(lock, mode, session)
 }
 
 pub(super) fn release(lock: &str, session: u64, token: u64) -> Action {
@@ -117,19 +119,19 @@ pub(super) fn log(history: &mut History, entries: Vec<(Time, Entry)>) {
     }
 }
 
-/// Builds a history of these calls and this log.
-pub(super) fn with_log(list: Vec<Call>, entries: Vec<(Time, Entry)>) -> History {
-    let mut history = calls(list);
+pub(super) fn logged(mut history: History, entries: Vec<(Time, Entry)>) -> History {
     log(&mut history, entries);
     history
 }
 
-/// Builds a history that has only a log.
+pub(super) fn with_log(list: Vec<Call>, entries: Vec<(Time, Entry)>) -> History {
+    logged(calls(list), entries)
+}
+
 pub(super) fn of_log(entries: Vec<(Time, Entry)>) -> History {
     with_log(Vec::new(), entries)
 }
 
-/// An entry with these changes.
 pub(super) fn changes(changes: &[Version]) -> Entry {
     Entry { changes: changes.to_vec(), ..Entry::default() }
 }

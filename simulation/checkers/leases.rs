@@ -19,9 +19,9 @@ use super::{
     facts::{Facts, time},
     weather::{STAMPS, Weather},
 };
-use crate::history::{History, Led, Time};
+pub(super) use crate::history::MS;
+use crate::history::{Action::CloseSession, History, Led, Time};
 
-const MS: Time = 1_000_000;
 /// The longest time for which a server collects renewals before it proposes them.
 pub(super) const WINDOW: Time = 500 * MS;
 /// One tick, plus the time for an entry to reach a quorum without faults.
@@ -46,7 +46,7 @@ pub(super) fn earliest(history: &History, from: Time, ttl_ms: u64) -> Time {
     from.saturating_add(at_fastest(ttl_ms, history.drift_ppm_max)).saturating_sub(ROUNDING)
 }
 
-fn at_fastest(ttl_ms: u64, ppm: u64) -> Time {
+pub(super) fn at_fastest(ttl_ms: u64, ppm: u64) -> Time {
     scaled(ttl_ms * MS, 1_000_000, 1_000_000 + ppm)
 }
 
@@ -104,8 +104,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
     // A session that never expired, and still holds claims at the end of the run, may also have
     // exceeded the bound.
-    let closed = closed(facts.history);
-    for (session, from) in renewed.into_iter().filter(|(session, _)| !closed.contains_key(session)) {
+    let may_be_closed = |session| facts.history.calls.iter().any(|call| call.action == CloseSession { session });
+    for (session, from) in renewed.into_iter().filter(|(session, _)| !may_be_closed(*session)) {
         let Some(ttl_ms) = ttls.get(&session) else { continue };
         let latest = latest(facts, &weather, from, facts.history.end, *ttl_ms);
         let holds = facts.claims.values().any(|claim| claim.session == session && claim.ended.is_none());
@@ -142,16 +142,6 @@ fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, fin
     findings.broken(stop.from, format!("{clock}\nso {what}"));
 }
 
-/// Returns the sessions that a client closed, or may have closed.
-fn closed(history: &History) -> BTreeMap<u64, Time> {
-    use crate::history::Action;
-    let closing = history.calls.iter().filter_map(|call| match call.action {
-        Action::CloseSession { session } => Some((session, call.start)),
-        _ => None,
-    });
-    closing.collect()
-}
-
 /// Returns the latest time at which a session was allowed to expire. The session was last renewed
 /// at `from`, and actually expired at `at`.
 pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
@@ -180,10 +170,8 @@ fn nobody_led(leaders: &[Led], from: Time, to: Time) -> Time {
 #[cfg(test)]
 mod tests {
     use super::super::hand::*;
-    use super::{MS, check};
+    use super::check;
     use crate::history::*;
-
-    const SECOND: Time = 1_000_000_000;
 
     /// Builds a history with a session whose TTL is 10 s. The session is opened at 0 s, is renewed
     /// at 3 s, and expires at `expired` seconds. The log gets an entry every half second.

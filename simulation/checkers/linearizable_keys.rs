@@ -92,21 +92,15 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut number = |value: &'_ str| -> Value {
         // Only values that a call saw or expected need a number of their own. All other values
         // share `OTHER`.
-        let Some((known, _)) = seen.get_key_value(value) else {
-            let Some(known) = expected_values.get(value) else { return OTHER };
-            let next = u32::try_from(values.len()).unwrap_or(u32::MAX - 2) + 2;
-            return *values.entry(known).or_insert(next);
-        };
+        let known = seen.get_key_value(value).map(|(known, _)| known).or(expected_values.get(value));
+        let Some(known) = known else { return OTHER };
         let next = u32::try_from(values.len()).unwrap_or(u32::MAX - 2) + 2;
         *values.entry(known).or_insert(next)
     };
     let mut keys = BTreeMap::new();
     for call in calls {
-        for key in written(call) {
+        for key in keys_of(call) {
             keys.entry(key).or_insert_with(Gathered::default);
-        }
-        if let Action::Get { key, .. } = &call.action {
-            keys.entry(key.as_str()).or_insert_with(Gathered::default);
         }
     }
     for call in calls {
@@ -189,13 +183,12 @@ fn seen_by(calls: &[Call]) -> BTreeMap<&str, Time> {
     seen
 }
 
-fn written(call: &Call) -> Vec<&str> {
+fn keys_of(call: &Call) -> Vec<&str> {
     match &call.action {
-        Action::Put { key, .. } | Action::Swap { key, .. } | Action::Delete { key } | Action::FencedPut { key, .. } => {
-            vec![key]
-        }
-        Action::PutAll { pairs } => pairs.iter().map(|(key, _)| key.as_str()).collect(),
-        _ => Vec::new(),
+        Action::Get { key, .. } | Action::Delete { key } => vec![key],
+        // The checker `terms` verifies these.
+        Action::PutOn { .. } => Vec::new(),
+        action => action.puts().into_iter().map(|(key, _)| key).collect(),
     }
 }
 
@@ -273,19 +266,17 @@ mod tests {
 
     #[test]
     fn concurrent_calls_may_take_any_order() {
-        accepts(
-            check,
-            &calls(vec![
-                call(1, 10, 40, put("k", "x"), wrote(0)),
-                call(2, 10, 40, put("k", "y"), wrote(0)),
-                call(3, 20, 30, get("k"), read(&y(), 0)),
-                call(3, 50, 60, get("k"), read(&x(), 0)),
-                call(3, 50, 60, swap("k", Some("y"), "z"), unchanged(0)),
-                call(3, 70, 80, delete("k"), wrote(0)),
-                call(3, 85, 90, delete("k"), unchanged(0)),
-                call(1, 91, 95, swap("k", None, "a"), wrote(0)),
-            ]),
-        );
+        let history = calls(vec![
+            call(1, 10, 40, put("k", "x"), wrote(0)),
+            call(2, 10, 40, put("k", "y"), wrote(0)),
+            call(3, 20, 30, get("k"), read(&y(), 0)),
+            call(3, 50, 60, get("k"), read(&x(), 0)),
+            call(3, 50, 60, swap("k", Some("y"), "z"), unchanged(0)),
+            call(3, 70, 80, delete("k"), wrote(0)),
+            call(3, 85, 90, delete("k"), unchanged(0)),
+            call(1, 91, 95, swap("k", None, "a"), wrote(0)),
+        ]);
+        accepts(check, &history);
     }
 
     #[test]
@@ -320,16 +311,13 @@ mod tests {
         ]);
         rejects(check, &history, "client 2");
         // An unanswered write may take effect once, but not twice.
-        rejects(
-            check,
-            &calls(vec![
-                call(1, 10, 20, put("k", "x"), Ended::Unknown),
-                call(2, 30, 40, get("k"), read(&x(), 0)),
-                call(2, 50, 60, put("k", "y"), wrote(0)),
-                call(2, 70, 80, get("k"), read(&x(), 0)),
-            ]),
-            "no order",
-        );
+        let history = calls(vec![
+            call(1, 10, 20, put("k", "x"), Ended::Unknown),
+            call(2, 30, 40, get("k"), read(&x(), 0)),
+            call(2, 50, 60, put("k", "y"), wrote(0)),
+            call(2, 70, 80, get("k"), read(&x(), 0)),
+        ]);
+        rejects(check, &history, "no order");
     }
 
     #[test]

@@ -179,11 +179,8 @@ fn check_lock(
     let permits = perhaps_set(calls);
     let mut goes = BTreeMap::new();
     for (token, claim) in &mut claims {
-        match claim.session.map(|session| ends.get(&session)) {
-            Some(Some(end)) => claim.may_go(*end),
-            // The claim's lease is unknown, so the claim may end at any time.
-            Some(None) | None => claim.may_go(0),
-        }
+        // If the claim's lease is unknown, the claim may end at any time.
+        claim.may_go(claim.session.and_then(|session| ends.get(&session)).copied().unwrap_or(0));
         // A `LeaderLatch` resigns without a recorded call, so only the log shows when its claim
         // ends.
         if let Some(ended) = facts.claims.get(token).and_then(|claim| claim.ended) {
@@ -299,7 +296,7 @@ fn perhaps_set(calls: &[&Call]) -> Vec<(Time, Option<u32>)> {
 }
 
 fn in_force(permits: u32) -> Option<u32> {
-    Some(permits).filter(|permits| *permits > 0)
+    (permits > 0).then_some(permits)
 }
 
 fn op_of(call: &Call, claims: &mut BTreeMap<u64, Claim>) -> Option<Op> {
@@ -341,9 +338,6 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    const X: Mode = Mode::Exclusive;
-    const SECOND: u64 = 1_000_000_000;
-
     /// Scales the calls' times to seconds, and adds sessions 1 to 4, opened at 0 with a TTL of 10
     /// s.
     fn locks(list: Vec<Call>) -> History {
@@ -356,18 +350,16 @@ mod tests {
 
     #[test]
     fn a_lock_that_is_handed_over_is_accepted() {
-        accepts(
-            check,
-            &locks(vec![
-                call(1, 1, 2, acquire("l", X, 1), token(5)),
-                call(2, 1, 5, acquire("l", X, 2), token(6)),
-                call(3, 2, 3, describe("l"), owners(&[5], 0)),
-                call(1, 3, 4, release("l", 1, 5), done()),
-                call(3, 5, 6, describe("l"), owners(&[6], 0)),
-                call(2, 6, 7, fenced("l", 6, "k", "v"), wrote(0)),
-                call(1, 6, 7, fenced("l", 5, "k", "w"), unchanged(0)),
-            ]),
-        );
+        let history = locks(vec![
+            call(1, 1, 2, acquire("l", X, 1), token(5)),
+            call(2, 1, 5, acquire("l", X, 2), token(6)),
+            call(3, 2, 3, describe("l"), owners(&[5], 0)),
+            call(1, 3, 4, release("l", 1, 5), done()),
+            call(3, 5, 6, describe("l"), owners(&[6], 0)),
+            call(2, 6, 7, fenced("l", 6, "k", "v"), wrote(0)),
+            call(1, 6, 7, fenced("l", 5, "k", "w"), unchanged(0)),
+        ]);
+        accepts(check, &history);
     }
 
     #[test]
@@ -414,21 +406,17 @@ mod tests {
         let first = || call(1, 1, 2, acquire("l", X, 1), token(5));
         let next = || call(2, 5, 6, acquire("l", X, 2), token(6));
         accepts(check, &locks(vec![first(), call(1, 3, 4, release("l", 1, 5), Ended::Unknown), next()]));
-        accepts(
-            check,
-            &locks(vec![first(), call(1, 3, 4, Action::CloseSession { session: 1 }, Ended::Unknown), next()]),
-        );
+        let history = locks(vec![first(), call(1, 3, 4, Action::CloseSession { session: 1 }, Ended::Unknown), next()]);
+        accepts(check, &history);
         accepts(check, &locks(vec![first(), call(1, 3, 4, Action::CloseSession { session: 1 }, done()), next()]));
         rejects(check, &locks(vec![first(), call(1, 3, 4, release("l", 1, 5), refused()), next()]), "no order");
         // Another client sees the claim, although the client that made the claim got no answer.
-        accepts(
-            check,
-            &locks(vec![
-                call(1, 1, 2, acquire("l", X, 1), Ended::Unknown),
-                call(2, 3, 4, describe("l"), owners(&[5], 0)),
-                call(2, 5, 6, describe("l"), owners(&[], 0)),
-            ]),
-        );
+        let history = locks(vec![
+            call(1, 1, 2, acquire("l", X, 1), Ended::Unknown),
+            call(2, 3, 4, describe("l"), owners(&[5], 0)),
+            call(2, 5, 6, describe("l"), owners(&[], 0)),
+        ]);
+        accepts(check, &history);
     }
 
     #[test]

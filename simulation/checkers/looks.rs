@@ -19,9 +19,14 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         // `watched_log::described` checks such histories.
         return;
     }
-    let mut shown: BTreeMap<u64, Vec<Shown<'_>>> = BTreeMap::new();
-    for one in facts.history.calls.iter().filter_map(Shown::of) {
-        shown.entry(one.revision).or_default().push(one);
+    let mut shown: BTreeMap<u64, Vec<(&Call, Vec<String>)>> = BTreeMap::new();
+    for call in &facts.history.calls {
+        let (lines, revision) = match &call.ended {
+            Ended::Ok(Answer::Queue { owners, waiters, revision }) => (queue(owners, waiters), revision),
+            Ended::Ok(Answer::Shown { lines, revision }) => (lines.clone(), revision),
+            _ => continue,
+        };
+        shown.entry(*revision).or_default().push((call, lines));
     }
     if shown.is_empty() {
         return;
@@ -36,35 +41,15 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         let changed = there.follow(facts, index, entry);
         if let Some(all) = shown.get_mut(&revision).filter(|_| changed) {
-            all.retain(|one| one.lines != there.lines(one.call));
+            all.retain(|(call, lines)| *lines != there.lines(call));
         }
     }
     report(shown.remove(&there.revision), &there, findings);
 }
 
-fn report(left: Option<Vec<Shown<'_>>>, there: &LogState<'_>, findings: &mut Findings) {
-    for Shown { call, .. } in left.into_iter().flatten() {
-        let was = there.lines(call).join("; ");
-        findings.broken(call.end, format!("there was [{was}]: {}", say(call)));
-    }
-}
-
-/// The answer to a read.
-struct Shown<'a> {
-    call: &'a Call,
-    lines: Vec<String>,
-    revision: u64,
-}
-
-impl<'a> Shown<'a> {
-    fn of(call: &'a Call) -> Option<Self> {
-        let Ended::Ok(answer) = &call.ended else { return None };
-        let (lines, revision) = match answer {
-            Answer::Queue { owners, waiters, revision } => (queue(owners, waiters), revision),
-            Answer::Shown { lines, revision } => (lines.clone(), revision),
-            _ => return None,
-        };
-        Some(Self { call, lines, revision: *revision })
+fn report(left: Option<Vec<(&Call, Vec<String>)>>, there: &LogState<'_>, findings: &mut Findings) {
+    for (call, _) in left.into_iter().flatten() {
+        findings.broken(call.end, format!("there was [{}]: {}", there.lines(call).join("; "), say(call)));
     }
 }
 
@@ -177,12 +162,10 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    const X: Mode = Mode::Exclusive;
-
     /// Builds a history with this one call. Session 1 takes lock `a`. Session 2 waits for `a`, and
     /// takes `b`. Then session 1 ends, and session 2 gets `a`.
     fn history(action: Action, ended: Ended) -> History {
-        let mut history = calls(vec![call(1, 1, 90, action, ended)]);
+        let list = vec![call(1, 1, 90, action, ended)];
         let bound = |mut entry: Entry| {
             let versions = entry.changes.iter().filter(|version| version.value.is_some()).map(|version| {
                 let (_, session) = version.key.rsplit_once('/').unwrap();
@@ -205,8 +188,7 @@ mod tests {
             bound(claims("b", 2, 3, X, true)),
             gone,
         ];
-        log(&mut history, (1..).map(|at| at * 10).zip(entries).collect());
-        history
+        with_log(list, (1..).map(|at| at * 10).zip(entries).collect())
     }
 
     fn told(look: Look, lines: &[&str], revision: u64) -> History {

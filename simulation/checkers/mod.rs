@@ -17,11 +17,13 @@ mod facts;
 mod fenced_register;
 mod findings;
 mod holds;
+mod leader_clock;
 mod leases;
 mod levels;
 mod linearizable_keys;
 mod linearizable_locks;
 mod looks;
+mod majorities;
 mod marks;
 mod numbered_names;
 mod one_effect;
@@ -45,6 +47,7 @@ mod terms;
 mod tokens;
 mod told_in_time;
 mod transactions;
+mod trust;
 mod watches;
 mod weather;
 mod zookeeper;
@@ -79,6 +82,7 @@ type Checker = fn(&Facts<'_>, &mut Findings);
 /// All checkers in the order in which they run, each with the guarantee that it checks.
 const CHECKERS: &[(&str, &str, Checker)] = &[
     ("raft", "all logs agree, and committed entries stay on a majority of disks", raft::check),
+    ("majorities", "each commit and each confirmation of a read rests on a majority", majorities::check),
     ("replicas", "all servers have the same state after the same entry", replicas::check),
     ("agreement", "ready members never differ for long, and two clusters never merge", agreement::check),
     ("alarms", "no member is quarantined, differs or loses its log without a cause", alarms::check),
@@ -106,6 +110,8 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("fenced_register", "only the owner writes fenced data, which never goes back", fenced_register::check),
     ("linearizable_locks", "some order of the calls about a lock explains all answers", linearizable_locks::check),
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
+    ("trust", "a holder's lease ends before the cluster's, at any allowed drift", trust::check),
+    ("leader_clock", "the state's clock counts exactly the time in which a leader runs", leader_clock::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
     ("session_ends", "a session's keys and claims end with it, all at once", session_ends::check),
     ("stamps", "no leader sets the state's clock back", stamps::check),

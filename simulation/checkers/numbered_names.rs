@@ -62,14 +62,12 @@ mod tests {
     }
 
     fn named(made: &[(&str, u64)], ended: Ended) -> History {
-        let mut history =
-            calls(vec![call(1, 1, 90, Action::PutNext { prefix: "q/a".into(), value: "v1".into() }, ended)]);
+        let list = vec![call(1, 1, 90, Action::PutNext { prefix: "q/a".into(), value: "v1".into() }, ended)];
         let entries = (1..).zip(made).map(|(revision, (prefix, number))| {
             let value = format!("v{revision}");
             (revision, changes(&[version(revision, &key(prefix, *number), Some(&value))]))
         });
-        log(&mut history, entries.collect());
-        history
+        with_log(list, entries.collect())
     }
 
     #[test]

@@ -28,8 +28,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             // Report the time of the last effect, since the answer may come much later.
             let made =
                 writes.iter().flat_map(|(_, value)| by_value.get(value)).flatten().map(|version| version.revision);
-            let index = made.max().and_then(|revision| facts.made_in.get(&revision));
-            let at = index.map_or(call.end, |index| facts.shown_at(*index));
+            let at = made.max().and_then(|revision| facts.made_at(revision)).unwrap_or(call.end);
             findings.broken(at, format!("{what}: {}", say(call)));
         }
         for (key, value) in writes.into_iter().chain(perhaps(call)) {
@@ -123,7 +122,7 @@ fn deletions(facts: &Facts<'_>, findings: &mut Findings) {
         for version in facts.by_key.get(key).into_iter().flatten().filter(|version| version.value.is_none()) {
             if !done.contains(&version.revision) {
                 if unsure == 0 {
-                    let at = facts.made_in.get(&version.revision).map_or(0, |index| facts.shown_at(*index));
+                    let at = facts.made_at(version.revision).unwrap_or(0);
                     findings
                         .broken(at, format!("nobody asked for the deletion of {key} in revision {}", version.revision));
                     break;
@@ -170,11 +169,8 @@ mod tests {
         rejects(check, &one(put("a", "x"), wrote(1), &twice), "more than once");
         rejects(check, &one(put("a", "x"), Ended::Unknown, &twice), "more than once");
         rejects(check, &one(delete("a"), wrote(1), &[version(1, "a", None), version(2, "a", None)]), "nobody asked");
-        rejects(
-            check,
-            &one(delete("a"), Ended::Unknown, &[version(1, "a", None), version(2, "a", None)]),
-            "nobody asked",
-        );
+        let history = one(delete("a"), Ended::Unknown, &[version(1, "a", None), version(2, "a", None)]);
+        rejects(check, &history, "nobody asked");
         let mut shared = one(delete("a"), wrote(1), &[version(1, "a", None)]);
         shared.calls.push(call(2, 11, 21, delete("a"), wrote(1)));
         rejects(check, &shared, "two calls");

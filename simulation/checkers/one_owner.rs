@@ -168,8 +168,6 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    const X: Mode = Mode::Exclusive;
-
     fn granted(modes: &[Mode]) -> History {
         of_log((1..).zip(modes).map(|(n, mode)| (n * 10, claims("l", n, n, *mode, true))).collect())
     }

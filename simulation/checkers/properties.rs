@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::hand::{claims, describe, fenced, get, key, leaves, owners, put, stale, swap, version};
+use super::hand::{
+    call, claims, describe, done, fenced, get, key, leaves, owners, put, release, stale, swap, version, wrote,
+};
 use super::{Broken, check};
 use crate::history::*;
 
 const KEYS: u64 = 8;
 const LOCKS: u64 = 4;
-const MS: Time = 1_000_000;
 
 /// A lock's queue: each claim's token, session and start time.
 type Queue = Vec<(u64, u64, Time)>;
@@ -153,24 +154,14 @@ impl Cluster {
                 queue.remove(0);
                 let heir = queue.first().map(|(token, session, _)| (name.as_str(), *session, *token));
                 self.apply(leaves(&name, owner, token, next, heir.as_slice()));
-                self.history.calls.push(Call {
-                    client: 1,
-                    start: self.now,
-                    end: self.now + 1,
-                    action: Action::Release { lock: name.clone(), session: owner, token },
-                    ended: Ended::Ok(Answer::Done),
-                });
+                self.history.calls.push(call(1, self.now, self.now + 1, release(&name, owner, token), done()));
                 if let Some((token, session, since)) = queue.first().copied() {
                     self.acquired(&name, session, token, since);
                 }
             }
             _ => {
-                self.history.renewals.push(Renewed {
-                    session,
-                    ttl_ms: 3_600_000,
-                    sent: self.now - 1,
-                    acknowledged: self.now,
-                });
+                let renewed = Renewed { session, ttl_ms: 3_600_000, sent: self.now - 1, acknowledged: self.now };
+                self.history.renewals.push(renewed);
                 self.apply(claims(&name, session, next, Mode::Exclusive, queue.is_empty()));
                 if queue.is_empty() {
                     self.acquired(&name, session, next, self.now);
@@ -242,7 +233,6 @@ fn a_long_history_passes_and_the_verdict_repeats() {
 /// could be applied to.
 type Mistake = fn(&mut History, &mut SmallRng) -> bool;
 
-/// Picks a random call for which `fits` returns true.
 fn some_call<'a>(history: &'a mut History, random: &mut SmallRng, fits: fn(&Call) -> bool) -> Option<&'a mut Call> {
     let fitting = history.calls.iter().filter(|call| fits(call)).count();
     let which = random.random_range(0..fitting.max(1));
@@ -272,9 +262,7 @@ const MISTAKES: &[(&str, &str, Mistake)] = &[
         some_call(history, random, acknowledged).map(|call| call.ended = Ended::Refused("no".into())).is_some()
     }),
     ("a wrong revision is acknowledged", "one_effect", |history, random| {
-        some_call(history, random, acknowledged)
-            .map(|call| call.ended = Ended::Ok(Answer::Wrote { revision: 1 }))
-            .is_some()
+        some_call(history, random, acknowledged).map(|call| call.ended = wrote(1)).is_some()
     }),
     ("a read is stale", "revision_order", |history, random| {
         let read = |call: &Call| read_something(call) && call.start > 1100 * MS;

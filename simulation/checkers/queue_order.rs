@@ -14,11 +14,12 @@ use super::{
     queues::{Queue, Queues},
     weather::Weather,
 };
-use crate::history::{Action, Ended, Mode, Time};
+use crate::history::{Action, Awaited, Ended, Mode, Time, Wait};
 
 /// Maximum time between a caller giving up its wait and the withdrawal of its claim. The server and
 /// the client both withdraw the claim immediately, but their requests may be lost and need retries.
 const WITHDRAWN_AFTER: Time = 25_000_000_000;
+const WITHDRAWN_WHEN_CALM: Time = 1_000_000_000;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut permits: BTreeMap<&str, Permits> = BTreeMap::new();
@@ -42,6 +43,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     given_up(facts, findings);
+    withdrawn_at_once(facts, findings);
 }
 
 /// Describes a violation in a queue, if there is one. `granted` contains the tokens of the new
@@ -83,6 +85,24 @@ fn say(queue: &Queue) -> String {
         format!("{token} ({mode}{})", if *owner { ", owns" } else { "" })
     });
     claims.collect::<Vec<_>>().join(", ")
+}
+
+/// Checks that our client withdraws its claim at once when it gives up, until the first fault.
+fn withdrawn_at_once(facts: &Facts<'_>, findings: &mut Findings) {
+    let (history, weather) = (facts.history, Weather::of(facts));
+    let held: BTreeSet<u64> = acquired(history).map(|(_, token)| token).collect();
+    for Wait { from, until, awaited, .. } in history.waits.iter().filter(|wait| wait.server.is_none()) {
+        let due = until + WITHDRAWN_WHEN_CALM + 4 * weather.delay(*from, *until);
+        let (Awaited::Grant { lock, session }, true) = (awaited, due < history.calm_until) else { continue };
+        let Some((first, last)) = facts.newest_at(*from).zip(facts.newest_at(*until)) else { continue };
+        for (token, claim) in facts.claims.range(first + 1..last + 1).filter(|(token, _)| !held.contains(token)) {
+            let stays = claim.ended.is_none_or(|ended| facts.shown_at(ended) > due);
+            if stays && (claim.name, claim.session) == (lock, *session) {
+                findings
+                    .broken(due, format!("{lock}: token {token} stays, but its caller gave up at {}", time(*until)));
+            }
+        }
+    }
 }
 
 /// Checks that a claim exists only while its caller holds the lock, waits for the lock, or has just

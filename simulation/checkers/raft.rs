@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::Findings;
 use super::facts::{Facts, time};
-use crate::history::{History, Led, Log, Time, say_term};
+use crate::history::{Applied, History, Led, Log, Time, say_term};
 
 /// Term and content of an entry.
 type Entry = (u64, u64);
@@ -140,7 +140,7 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
     for together in facts.history.logs.chunk_by(|one, other| one.at == other.at) {
         for log in together {
             let behind = log.entries.last_key_value().filter(|(last, _)| **last < log.committed);
-            if let Some((last, _)) = behind.filter(|_| !installed(facts, log, log.committed)) {
+            if let Some((last, _)) = behind.filter(|_| installed(facts, log).all(|it| it.index < log.committed)) {
                 let what = format!(
                     "server {}: entry {} counts as committed, but its log ends with {last}",
                     log.server, log.committed
@@ -170,17 +170,11 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if the server has installed a snapshot that covers this entry. The server's log may
-/// still contain older entries, since the log is purged some time after the installation.
-fn installed(facts: &Facts<'_>, log: &Log, index: u64) -> bool {
-    let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
-    applied.any(|applied| applied.server == log.server && applied.installed && applied.index >= index)
-}
-
-/// Returns true if the server installed a snapshot after this time.
-fn installed_since(facts: &Facts<'_>, log: &Log, since: Time) -> bool {
-    let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
-    applied.any(|applied| applied.server == log.server && applied.installed && applied.at >= since)
+/// Returns the snapshots that the server had installed when its log was sampled. The log may still
+/// contain older entries, since it is purged some time after an installation.
+fn installed<'a>(facts: &Facts<'a>, &Log { server, at, .. }: &Log) -> impl Iterator<Item = &'a Applied> + use<'a> {
+    let applied = facts.history.applied.iter().take_while(move |applied| applied.at <= at);
+    applied.filter(move |applied| applied.server == server && applied.installed)
 }
 
 /// Checks that the newest committed entry is on the disks of a quorum.
@@ -202,10 +196,10 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
         // have had the entry. A disk also counts if it has purged the entry, or if its snapshot
         // covers the entry.
         log.is_none_or(|log| {
-            lost_disk(facts.history, *server, log.at).is_some_and(|lost| !installed_since(facts, log, lost))
+            lost_disk(facts.history, *server, log.at).is_some_and(|lost| installed(facts, log).all(|it| it.at < lost))
                 || log.entries.get(&index) == Some(&entry)
                 || log.entries.first_key_value().is_some_and(|(first, _)| *first > index)
-                || installed(facts, log, index)
+                || installed(facts, log).any(|it| it.index >= index)
         })
     };
     let quorum = |group: &Vec<u64>| group.iter().filter(|server| has(server)).count() * 2 > group.len();
@@ -271,20 +265,18 @@ mod tests {
 
     #[test]
     fn logs_that_differ_where_nothing_was_committed_are_accepted() {
-        accepts(
-            check,
-            &history(
-                &[led(1, 1, 0, 10), led(2, 2, 11, 30), led(2, 2, 35, 50)],
-                vec![
-                    log(1, 10, &[1, 1, 1], 2),
-                    log(2, 10, &[1, 1], 1),
-                    log(3, 10, &[1], 0),
-                    log(1, 20, &[1, 1, 1], 2),
-                    log(2, 20, &[1, 1, 2], 3),
-                    log(3, 20, &[1, 1, 2], 2),
-                ],
-            ),
+        let history = history(
+            &[led(1, 1, 0, 10), led(2, 2, 11, 30), led(2, 2, 35, 50)],
+            vec![
+                log(1, 10, &[1, 1, 1], 2),
+                log(2, 10, &[1, 1], 1),
+                log(3, 10, &[1], 0),
+                log(1, 20, &[1, 1, 1], 2),
+                log(2, 20, &[1, 1, 2], 3),
+                log(3, 20, &[1, 1, 2], 2),
+            ],
         );
+        accepts(check, &history);
     }
 
     #[test]

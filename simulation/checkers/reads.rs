@@ -67,11 +67,10 @@ mod tests {
     use crate::history::*;
 
     fn asked(action: Action, found: &[Seen], revision: u64) -> History {
-        let mut history = calls(vec![call(1, 100, 110, action, read(found, revision))]);
+        let list = vec![call(1, 100, 110, action, read(found, revision))];
         let both = changes(&[version(2, "a/1", Some("y")), version(2, "a/2", Some("z"))]);
         let first = changes(&[version(1, "a/1", Some("x"))]);
-        log(&mut history, vec![(10, first), (20, both), (30, changes(&[version(3, "a/1", None)]))]);
-        history
+        with_log(list, vec![(10, first), (20, both), (30, changes(&[version(3, "a/1", None)]))])
     }
 
     fn list() -> Action {

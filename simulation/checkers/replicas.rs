@@ -117,10 +117,8 @@ mod tests {
         accepts(check, &replicas(&[(1, 1, 1, 7, false), (2, 1, 1, 7, false), (1, 1, 2, 8, false)]));
         // After a restart, a replica may apply the log from the beginning. With a snapshot, it may
         // skip entries.
-        accepts(
-            check,
-            &replicas(&[(1, 1, 1, 7, false), (1, 1, 2, 8, false), (1, 2, 1, 7, false), (1, 2, 2, 8, false)]),
-        );
+        let history = replicas(&[(1, 1, 1, 7, false), (1, 1, 2, 8, false), (1, 2, 1, 7, false), (1, 2, 2, 8, false)]);
+        accepts(check, &history);
         accepts(check, &replicas(&[(1, 1, 1, 7, false), (1, 1, 9, 5, true), (1, 1, 10, 6, false)]));
     }
 

@@ -21,7 +21,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let versions = facts.by_key.get(KEY).into_iter().flatten().filter(|it| it.value.as_ref() == Some(&write));
         let made: Vec<u64> = versions.map(|version| version.revision).collect();
         if made.len() > 1 {
-            let at = made.last().and_then(|last| facts.made_in.get(last)).map(|index| facts.shown_at(*index));
+            let at = made.last().and_then(|last| facts.made_at(*last));
             findings.broken(at.unwrap_or(*start), format!("{write} was done more than once, in revisions {made:?}"));
         }
         let Some((end, answer)) = answer else { continue };

@@ -1,7 +1,7 @@
 //! Revisions follow real time. Each revision is created once. If one write ended before another
 //! began, the first write has the smaller revision. A read's revision is at least as new as any
-//! revision that a client had seen before the read began. A read never shows a revision that didn't
-//! exist yet.
+//! revision that a client had seen, or a member had applied, before the read began. A read never
+//! shows a revision that didn't exist yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +39,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         } else if revision < newest.0 {
             older(call, newest, findings);
+        } else if let Some(applied) = facts.newest_at(call.start.saturating_sub(1)).filter(|it| revision < *it) {
+            findings.broken(call.end, format!("revision {applied} was applied before this began: {}", say(call)));
         }
         if facts.newest_at(call.end).is_some_and(|newest| newest < revision) {
             findings.broken(call.end, format!("nobody had applied revision {revision} yet: {}", say(call)));

@@ -105,15 +105,8 @@ pub(super) fn search<M: Model>(
     initial: M::State,
     steps_max: u64,
 ) -> Order<M::State> {
-    let mut search = Search {
-        model,
-        calls,
-        left: Remaining::all(calls.len()),
-        seen: HashSet::new(),
-        farthest: None,
-        steps: steps_max,
-    };
-    search.run(initial)
+    let left = Remaining::all(calls.len());
+    Search { model, calls, left, seen: HashSet::new(), farthest: None, steps: steps_max }.run(initial)
 }
 
 struct Search<'a, M: Model> {
@@ -159,22 +152,21 @@ impl<M: Model> Search<'_, M> {
             self.left.take(call);
             taken.push(call);
         }
-        let (choices, reach, until) = loop {
-            let (until, first) = self.until();
-            let open = self.open(until);
+        let (choices, until) = loop {
+            let (until, first, open) = self.open();
             let reads = open.iter().filter(|call| self.model.reads_only(&self.calls[**call].op));
             let fits: Vec<usize> =
                 reads.filter(|call| self.model.step(&state, &self.calls[**call].op).is_some()).copied().collect();
             if fits.is_empty() {
                 self.note(first, &state);
-                break (open, self.reach(until), until);
+                break (open, until);
             }
             for call in fits {
                 self.left.take(call);
                 taken.push(call);
             }
         };
-        if self.left.count > 0 && !self.news(reach, &state) {
+        if self.left.count > 0 && !self.news(until, &state) {
             taken.iter().rev().for_each(|call| self.left.put_back(*call));
             return None;
         }
@@ -182,35 +174,23 @@ impl<M: Model> Search<'_, M> {
         Some(Place { taken, choices })
     }
 
-    /// Finds the unplaced call that ends first, and returns its end time and its index. The next
-    /// call to be placed must have begun by that time.
-    fn until(&self) -> (Time, usize) {
-        let (mut until, mut first, mut at) = (Time::MAX, 0, self.left.next[0]);
+    /// Finds the unplaced call that ends first. Returns its end time, its index, and the unplaced
+    /// calls that have begun by then. One of those must be placed next.
+    fn open(&self) -> (Time, usize, Vec<usize>) {
+        let (mut until, mut first, mut open, mut at) = (Time::MAX, 0, Vec::new(), self.left.next[0]);
         while at != 0 && self.calls[at - 1].start <= until {
             if self.calls[at - 1].end < until {
                 (until, first) = (self.calls[at - 1].end, at - 1);
             }
-            at = self.left.next[at];
-        }
-        (until, first)
-    }
-
-    fn open(&self, until: Time) -> Vec<usize> {
-        let mut open = Vec::new();
-        let mut at = self.left.next[0];
-        while at != 0 && self.calls[at - 1].start <= until {
             open.push(at - 1);
             at = self.left.next[at];
         }
-        open
+        open.retain(|call| self.calls[*call].start <= until);
+        (until, first, open)
     }
 
-    /// Returns the index of the first call that began after `until`.
-    fn reach(&self, until: Time) -> usize {
-        self.calls.partition_point(|call| call.start <= until)
-    }
-
-    fn news(&mut self, reach: usize, state: &M::State) -> bool {
+    fn news(&mut self, until: Time, state: &M::State) -> bool {
+        let reach = self.calls.partition_point(|call| call.start <= until);
         self.steps = self.steps.saturating_sub(1);
         let head = self.left.next[0].saturating_sub(1) / 64;
         let words = self.left.taken.get(head..(reach / 64 + 1).min(self.left.taken.len())).unwrap_or_default();

@@ -14,22 +14,19 @@ use crate::history::{Action, Answer, Call, Ended, FORBIDDEN, Terms};
 type Done<'a> = BTreeMap<u64, (&'a Call, Terms)>;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    let on_terms = facts.history.calls.iter().filter_map(|call| match &call.action {
-        Action::PutOn { terms, key, value } => Some((key.as_str(), (value.as_str(), call, *terms))),
-        _ => None,
-    });
     let mut done = Done::new();
-    for (key, (value, call, terms)) in on_terms {
-        let versions = facts.by_key.get(key).into_iter().flatten();
-        let own = versions.filter(|version| version.value.as_deref() == Some(value));
-        done.extend(own.map(|version| (version.revision, (call, terms))));
+    for call in &facts.history.calls {
+        let Action::PutOn { terms, key, value } = &call.action else { continue };
+        let versions = facts.by_key.get(key.as_str()).into_iter().flatten();
+        let own = versions.filter(|version| version.value.as_ref() == Some(value));
+        done.extend(own.map(|version| (version.revision, (call, *terms))));
     }
     for (revision, (call, _)) in done.iter().filter(|(_, (_, terms))| matches!(terms, Terms::Foreign { .. })) {
         let what = format!("done in revision {revision}, although the session isn't the caller's: {}", say(call));
-        findings.broken(moment(facts, *revision, call), what);
+        findings.broken(facts.made_at(*revision).unwrap_or(call.end), what);
     }
     rules(facts, &done, findings);
-    order(facts, facts.history.entries.values().flat_map(|entry| &entry.attached), &done, findings);
+    order(facts, &done, findings);
 }
 
 /// One version of the access rules.
@@ -63,7 +60,7 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
         let now = all.partition_point(|rules| rules.after < *revision).saturating_sub(1);
         if let (Terms::Allowed, Some(Rules { revision: rules, allow: Some(false), .. })) = (terms, all.get(now)) {
             let what = format!("done in revision {revision}, where rules {rules} forbid it");
-            findings.broken(moment(facts, *revision, call), format!("{what}: {}", say(call)));
+            findings.broken(facts.made_at(*revision).unwrap_or(call.end), format!("{what}: {}", say(call)));
         }
     }
     let forbidden = |call: &&Call| {
@@ -79,13 +76,8 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     }
 }
 
-fn order<'a>(
-    facts: &Facts<'_>,
-    changes: impl Iterator<Item = &'a (u64, u64, u64)>,
-    done: &Done<'_>,
-    findings: &mut Findings,
-) {
-    let mut changes = changes.peekable();
+fn order(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
+    let mut changes = facts.history.entries.values().flat_map(|entry| &entry.attached).peekable();
     let mut connections: BTreeMap<u64, u64> = BTreeMap::new();
     let mut last: BTreeMap<u64, u64> = BTreeMap::new();
     for (revision, (call, terms)) in done {
@@ -93,9 +85,8 @@ fn order<'a>(
             connections.insert(*session, *connection);
         }
         let Terms::Order { session, connection, sequence } = *terms else { continue };
-        let mut wrong = |what: String| {
-            findings.broken(moment(facts, *revision, call), format!("{what}, in revision {revision}: {}", say(call)));
-        };
+        let at = facts.made_at(*revision).unwrap_or(call.end);
+        let mut wrong = |what: String| findings.broken(at, format!("{what}, in revision {revision}: {}", say(call)));
         if let Some(now) = connections.get(&session).filter(|now| **now != connection) {
             wrong(format!("the session was attached to connection {now} by then"));
         }
@@ -104,10 +95,6 @@ fn order<'a>(
             wrong(format!("write {sequence} of the session was done after write {before}"));
         }
     }
-}
-
-fn moment(facts: &Facts<'_>, revision: u64, call: &Call) -> u64 {
-    facts.made_in.get(&revision).map_or(call.end, |index| facts.shown_at(*index))
 }
 
 #[cfg(test)]
@@ -125,12 +112,11 @@ mod tests {
     /// before the write.
     fn history(writes: &[(Terms, Entry)]) -> History {
         let values: Vec<String> = (1..=writes.len()).map(|number| format!("v{number}")).collect();
-        let mut history = calls(values.iter().zip(writes).map(|(value, (terms, _))| write(*terms, value)).collect());
+        let list = values.iter().zip(writes).map(|(value, (terms, _))| write(*terms, value)).collect();
         let entries = (1..).zip(writes).zip(&values).map(|((revision, (_, entry)), value)| {
             (revision, Entry { changes: vec![version(revision, "k", Some(value))], ..entry.clone() })
         });
-        log(&mut history, entries.collect());
-        history
+        with_log(list, entries.collect())
     }
 
     /// Adds acknowledged calls that change the rules.

@@ -114,21 +114,17 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    const X: Mode = Mode::Exclusive;
-
     #[test]
     fn growing_tokens_are_accepted() {
-        accepts(
-            check,
-            &calls(vec![
-                call(1, 10, 20, acquire("a", X, 1), token(5)),
-                call(1, 30, 40, acquire("b", X, 1), token(7)),
-                call(2, 35, 60, acquire("c", X, 2), token(6)),
-                // An unanswered call made the claim.
-                call(3, 1, 2, acquire("d", X, 3), Ended::Unknown),
-                call(3, 70, 80, acquire("d", X, 3), token(2)),
-            ]),
-        );
+        let history = calls(vec![
+            call(1, 10, 20, acquire("a", X, 1), token(5)),
+            call(1, 30, 40, acquire("b", X, 1), token(7)),
+            call(2, 35, 60, acquire("c", X, 2), token(6)),
+            // An unanswered call made the claim.
+            call(3, 1, 2, acquire("d", X, 3), Ended::Unknown),
+            call(3, 70, 80, acquire("d", X, 3), token(2)),
+        ]);
+        accepts(check, &history);
         let history = of_log(vec![
             (1, claims("l", 1, 1, X, true)),
             (2, claims("l", 2, 2, X, false)),

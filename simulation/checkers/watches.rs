@@ -33,7 +33,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         if let Some(missing) = following.missing() {
-            let at = facts.made_in.get(&missing.revision).map_or(facts.history.end, |index| facts.shown_at(*index));
+            let at = facts.made_at(missing.revision).unwrap_or(facts.history.end);
             findings
                 .broken(at.max(watch.start), format!("{}: never told of {}", following.who(), words::version(missing)));
         }
@@ -67,6 +67,7 @@ impl Following<'_> {
             return Err(format!("received an item after its end: {}", words::told(told)));
         }
         let future = |revision| self.facts.newest_at(at).is_some_and(|newest| revision > newest);
+        self.over = matches!(told, Told::Compacted { .. } | Told::Failed(_));
         match told {
             Told::Snapshot { revision, .. } | Told::Progress { revision } if future(*revision) => {
                 Err(format!("revision {revision} wasn't applied on any server yet: {}", words::told(told)))
@@ -77,14 +78,8 @@ impl Following<'_> {
                 Some(event) => Err(format!("not applied on any server yet: {}", words::version(event))),
                 None => self.events(events),
             },
-            Told::Compacted { oldest } => {
-                self.over = true;
-                self.compacted(at, *oldest)
-            }
-            Told::Failed(_) => {
-                self.over = true;
-                Ok(())
-            }
+            Told::Compacted { oldest } => self.compacted(at, *oldest),
+            Told::Failed(_) => Ok(()),
         }
     }
 

@@ -2,9 +2,8 @@
 //! bounds by these periods.
 
 use super::facts::Facts;
-use crate::history::{History, Time};
+use crate::history::{SECOND, Time};
 
-const SECOND: Time = 1_000_000_000;
 /// Maximum time between two entries that a working leader writes while sessions exist.
 pub(super) const STAMPS: Time = SECOND;
 /// Maximum time for which a member keeps waiting for an answer that was lost.
@@ -26,9 +25,10 @@ impl Weather {
         moments.push(facts.history.end);
         let pairs = moments.windows(2).filter(|pair| pair[1].saturating_sub(pair[0]) > STAMPS);
         let idle = pairs.map(|pair| (pair[0], pair[1])).collect();
-        let spans = spans(facts.history);
-        let late = spans.iter().filter(|span| span.2 > 0).map(|span| (span.0, span.1, span.2)).collect();
-        let lossy = spans.iter().filter(|span| span.3).map(|span| (span.0, span.1.saturating_add(LOSS_LASTS)));
+        let ends = facts.history.weather.iter().skip(1).map(|next| next.at).chain([facts.history.end]);
+        let spans = facts.history.weather.iter().zip(ends);
+        let late = spans.clone().filter(|(now, _)| now.late > 0).map(|(now, end)| (now.at, end, now.late)).collect();
+        let lossy = spans.filter(|(now, _)| now.lossy).map(|(now, end)| (now.at, end.saturating_add(LOSS_LASTS)));
         Self { idle, late, lossy: joined(lossy) }
     }
 
@@ -43,12 +43,6 @@ impl Weather {
         let late = self.late.iter().filter(|(begin, end, _)| *begin < to && *end > from);
         2 * late.map(|(.., late)| *late).max().unwrap_or_default() + common(&self.lossy, from, to)
     }
-}
-
-/// Returns each period as (start, end, message delay, whether messages were lost).
-fn spans(history: &History) -> Vec<(Time, Time, Time, bool)> {
-    let ends = history.weather.iter().skip(1).map(|next| next.at).chain([history.end]);
-    history.weather.iter().zip(ends).map(|(now, end)| (now.at, end, now.late, now.lossy)).collect()
 }
 
 /// Merges overlapping spans, which must be in order of their starts.

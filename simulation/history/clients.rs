@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use ringfence_core::{OpReply, Txn, TxnReply};
 
-use super::{ClientId, Look, Time};
+use super::{ClientId, Look, Time, text};
 
 /// The freshness that a read asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,13 +56,8 @@ pub enum Terms {
     /// The current access rules allow the write.
     Allowed,
     /// The session is attached to this connection, and the session's previous write has taken
-    /// effect.
-    Order {
-        session: u64,
-        connection: u64,
-        /// The write's sequence number, starting at 1.
-        sequence: u64,
-    },
+    /// effect. Sequence numbers start at 1.
+    Order { session: u64, connection: u64, sequence: u64 },
     /// The write names a session of another user, so it must always be refused.
     Foreign { session: u64 },
 }
@@ -71,33 +66,18 @@ pub enum Terms {
 /// write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Writes a key.
-    Put {
-        key: String,
-        value: String,
-        /// The session under which the write gets a sequence number, so that it can be retried
-        /// safely. 0 if there is none.
-        session: u64,
-    },
+    /// Writes a key. In a `session` other than 0, the write gets a sequence number, so that it can
+    /// be retried safely.
+    Put { key: String, value: String, session: u64 },
     /// Writes a key under a precondition.
     PutOn { terms: Terms, key: String, value: String },
     /// Writes a key with a sequential name: the prefix, followed by the cluster's next number.
-    PutNext {
-        /// The prefix of the key's name.
-        prefix: String,
-        value: String,
-    },
+    PutNext { prefix: String, value: String },
     /// Runs any transaction that the state machine (`core`) supports.
     Txn { txn: Txn },
     /// Compare-and-swap, implemented as a transaction: writes a key if it has the expected value.
     /// If `expected` is `None`, the key must be absent.
-    Swap {
-        key: String,
-        /// The value that the key must have.
-        expected: Option<String>,
-        /// The new value.
-        value: String,
-    },
+    Swap { key: String, expected: Option<String>, value: String },
     /// Deletes a key.
     Delete { key: String },
     /// Writes several keys in one transaction.
@@ -116,13 +96,9 @@ pub enum Action {
     CloseSession { session: u64 },
     /// Takes a lock, or campaigns in an election. A campaign always uses exclusive mode.
     Acquire {
-        /// Name of the lock or of the election.
         lock: String,
         mode: Mode,
-        /// The session to which the claim is bound.
         session: u64,
-        /// The claim's suffix.
-        suffix: String,
         /// If true, the call fails instead of waiting when the lock is taken.
         only_if_free: bool,
     },
@@ -131,26 +107,14 @@ pub enum Action {
     /// Reads a lock's owners and waiters linearizably.
     Describe { lock: String },
     /// Queries locks or sessions that belong to other clients.
-    Look {
-        /// The subject of the query.
-        look: Look,
-        read: Read,
-    },
+    Look { look: Look, read: Read },
     /// Changes the value that an election's leader announces.
-    Proclaim {
-        /// The election.
-        lock: String,
-        token: u64,
-        value: String,
-    },
+    Proclaim { lock: String, token: u64, value: String },
     /// Sets how many owners a semaphore may have. A value of 0 clears this setting, so that the
     /// number given in each claim applies again.
     SetPermits { lock: String, permits: u32 },
-    /// Advances the revision without changing any key.
-    Advance {
-        /// The new revision, or 0 for the next one.
-        to: u64,
-    },
+    /// Advances the revision without changing any key. 0 stands for the next revision.
+    Advance { to: u64 },
     /// Changes the access rules.
     ChangeRules {
         /// `Some(true)` allows the workload's writes, and `Some(false)` forbids them. `None` leaves
@@ -170,18 +134,19 @@ pub enum Action {
     Admin { what: String },
     /// Writes to a register outside the cluster. The register refuses any token lower than the
     /// highest token that it has seen.
-    Register {
-        /// The lock that protects the register.
-        lock: String,
-        token: u64,
-    },
+    Register { lock: String, token: u64 },
 }
 
 impl Action {
-    /// A request that waits for a lock, with a suffix that the history doesn't know.
+    /// A request that waits for a lock.
     #[must_use]
     pub fn acquire(lock: &str, mode: Mode, session: u64) -> Self {
-        Self::Acquire { lock: lock.to_owned(), mode, session, suffix: String::new(), only_if_free: false }
+        Self::claim(lock, mode, session, false)
+    }
+
+    /// Like [`Action::acquire`], for a request that may refuse to wait.
+    pub fn claim(lock: &str, mode: Mode, session: u64, only_if_free: bool) -> Self {
+        Self::Acquire { lock: lock.to_owned(), mode, session, only_if_free }
     }
 
     /// Returns the keys and values that the call writes atomically.
@@ -203,8 +168,13 @@ impl Action {
 pub struct Seen {
     pub key: String,
     pub value: String,
-    /// Revision of this version.
     pub mod_revision: u64,
+}
+
+impl Seen {
+    pub fn new(key: &[u8], value: &[u8], mod_revision: u64) -> Self {
+        Self { key: text(key), value: text(value), mod_revision }
+    }
 }
 
 /// The answer that a client received.
@@ -228,22 +198,10 @@ pub enum Answer {
     Session { id: u64 },
     /// The fencing token that [`Action::Acquire`] received.
     Token { token: u64 },
-    /// The lock's queue, as [`Action::Describe`] found it.
-    Queue {
-        /// Tokens of the owners, oldest first.
-        owners: Vec<u64>,
-        /// Tokens of the waiters, oldest first.
-        waiters: Vec<u64>,
-        /// The state's revision.
-        revision: u64,
-    },
+    /// The tokens in the lock's queue, oldest first, as [`Action::Describe`] found them.
+    Queue { owners: Vec<u64>, waiters: Vec<u64>, revision: u64 },
     /// The result of [`Action::Look`].
-    Shown {
-        /// The result, as lines of text.
-        lines: Vec<String>,
-        /// The state's revision.
-        revision: u64,
-    },
+    Shown { lines: Vec<String>, revision: u64 },
     /// A success without a result.
     Done,
 }
@@ -298,10 +256,8 @@ pub enum Ended {
     Unknown,
 }
 
-/// A call with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// The calling client.
     pub client: ClientId,
     /// The time just before the request was sent.
     pub start: Time,

@@ -17,7 +17,6 @@ pub enum Condition {
     Up(Machine),
     /// The machine is off, or its process has ended.
     Down(Machine),
-    /// The machine is paused.
     Paused(Machine),
     /// Messages from the first machine don't reach the second machine.
     Cut(Machine, Machine),
@@ -25,7 +24,6 @@ pub enum Condition {
     Mended(Machine, Machine),
 }
 
-/// A change of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
     pub at: Time,

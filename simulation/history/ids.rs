@@ -1,7 +1,11 @@
-//! Times, and the numbers that identify servers, clients and leaderships.
+//! Times, texts, and the numbers that identify servers, clients and leaderships.
 
 /// Nanoseconds of true time since the world began.
 pub type Time = u64;
+
+pub const MS: Time = 1_000_000;
+pub const SECOND: Time = 1_000 * MS;
+
 pub type Server = u64;
 
 /// Combines a Raft term and the elected node into one increasing number, which identifies a
@@ -21,3 +25,8 @@ pub fn say_term(term: u64) -> String {
 
 /// A client's number, from 1.
 pub type ClientId = u32;
+
+/// Converts bytes to text, replacing invalid UTF-8.
+pub(crate) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -6,22 +6,10 @@
 pub enum Look {
     /// Asks whether a token owns a lock.
     Owner { lock: String, token: u64 },
-    /// Lists the locks that have claims.
-    Locks {
-        /// Lists only the locks whose names have this prefix.
-        prefix: String,
-        /// Lists only the locks whose names sort after this string.
-        after: String,
-        /// Maximum number of results.
-        limit: usize,
-    },
-    /// Lists sessions.
-    Sessions {
-        /// Lists only the sessions whose id is greater than this value.
-        after: u64,
-        /// Maximum number of results.
-        limit: usize,
-    },
+    /// Lists at most `limit` locks that have claims, with names that sort after `after`.
+    Locks { prefix: String, after: String, limit: usize },
+    /// Lists at most `limit` sessions, with ids above `after`.
+    Sessions { after: u64, limit: usize },
     /// Lists the keys of a session.
     Keys { session: u64 },
 }

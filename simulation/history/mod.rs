@@ -13,6 +13,7 @@ mod health;
 pub mod holds;
 mod ids;
 pub mod looks;
+mod margins;
 mod open_waits;
 pub mod patterns;
 pub mod recorder;
@@ -27,8 +28,10 @@ pub mod zookeeper;
 pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
 pub use health::Health;
-pub use ids::{ClientId, Server, Time, say_term, term};
+pub(crate) use ids::text;
+pub use ids::{ClientId, MS, SECOND, Server, Time, say_term, term};
 pub use looks::Look;
+pub use margins::{Decision, Stamp, Trust};
 pub use open_waits::OpenWait;
 pub use recorder::{OpenCall, OpenWatch, Recorded, Recorder};
 pub use restores::{Restore, Tokens};
@@ -36,13 +39,11 @@ pub use servers::*;
 pub use waits::{Awaited, LostAnswer, Wait};
 pub use watches::{Observed, Told, Version, Wants, Watch};
 
-/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub at: Time,
     /// The fault's kind, such as `kill`.
     pub kind: &'static str,
-    /// The fault's description.
     pub what: String,
     /// False if the fault changed nothing, such as a kill of a server that was down.
     pub effective: bool,
@@ -52,7 +53,6 @@ pub struct Fault {
 /// kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Liveness {
-    /// The operation attempted.
     pub what: String,
     /// The time at which a majority of the servers was repaired. The operation's time limit counts
     /// from then.
@@ -73,6 +73,14 @@ pub struct History {
     pub beliefs: Vec<Belief>,
     /// The acknowledged renewals of sessions, in order of acknowledgement.
     pub renewals: Vec<Renewed>,
+    /// The leases that holders trusted, in order of time.
+    pub trusts: Vec<Trust>,
+    /// The timestamps that leaders proposed, in order of time.
+    pub stamps: Vec<Stamp>,
+    /// The confirmations of reads, and a sample of the commits, in order of time.
+    pub decisions: Vec<Decision>,
+    /// No fault strikes before this time, so tighter bounds apply until then.
+    pub calm_until: Time,
     /// The watches, in order of their creation.
     pub watches: Vec<Watch>,
     /// The leaders that observers of elections saw, in order of time.
@@ -156,9 +164,4 @@ pub struct History {
     pub used: BTreeSet<u16>,
     /// The time at which the world ended.
     pub end: Time,
-}
-
-/// Converts bytes to text, replacing invalid UTF-8.
-pub(crate) fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }

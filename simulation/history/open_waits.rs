@@ -17,7 +17,6 @@ impl Drop for OpenWait {
 }
 
 impl Recorder {
-    /// Begins a wait.
     #[must_use]
     pub fn wait(&self, client: ClientId, server: Option<Server>, awaited: Awaited) -> OpenWait {
         let now = self.now();
@@ -28,11 +27,5 @@ impl Recorder {
     pub fn lost_answer(&self, session: u64) {
         let at = self.now();
         self.add(|history| history.lost_answers.push(LostAnswer { at, session }));
-    }
-
-    /// Records whether clients' messages or connections suffer faults from now on.
-    pub fn client_trouble(&self, has_trouble: bool) {
-        let at = self.now();
-        self.add(|history| history.client_trouble.push((at, has_trouble)));
     }
 }

@@ -8,21 +8,15 @@ use std::{
 };
 
 use super::{
-    Account, Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Failure,
-    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Restore, Seen, Server, Time, Told,
-    Voted, Voters, Wants, Watch, Weather,
-    patterns::{Note, Noted},
+    Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Fault, Health,
+    History, Led, Liveness, Log, Mode, Renewed, Seen, Server, Time, Told, Voted, Voters, Wants, Watch, Weather,
 };
 
 /// A handle to a growing history. All clones refer to the same history.
 #[derive(Clone)]
 pub struct Recorder {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    clock: Box<dyn Fn() -> Time + Send + Sync>,
-    book: Mutex<Book>,
+    clock: Arc<dyn Fn() -> Time + Send + Sync>,
+    book: Arc<Mutex<Book>>,
 }
 
 struct Book {
@@ -45,21 +39,19 @@ impl Recorder {
     pub fn new(clock: impl Fn() -> Time + Send + Sync + 'static) -> Self {
         let history = History { clocks_within_allowance: true, ..History::default() };
         let book = Mutex::new(Book { history, opened: BTreeSet::new(), closed: false });
-        Self { inner: Arc::new(Inner { clock: Box::new(clock), book }) }
+        Self { clock: Arc::new(clock), book: Arc::new(book) }
     }
 
     /// Creates an empty history that uses the simulated clock.
     #[cfg(madsim)]
     #[must_use]
     pub fn simulated() -> Self {
-        let nanoseconds = |elapsed: std::time::Duration| u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
-        Self::new(move || madsim::time::TimeHandle::try_current().map_or(0, |time| nanoseconds(time.elapsed())))
+        Self::new(|| madsim::time::TimeHandle::try_current().map_or(0, |time| time.elapsed().as_nanos() as Time))
     }
 
-    /// Returns the true time.
     #[must_use]
     pub fn now(&self) -> Time {
-        (self.inner.clock)()
+        (self.clock)()
     }
 
     /// Records the start of a call. If the returned handle is dropped, the call is recorded with an
@@ -106,18 +98,6 @@ impl Recorder {
         OpenWatch(self.push(|history| &mut history.watches, watch))
     }
 
-    /// Records the leader that an observer of an election saw.
-    pub fn observed(&self, observed: Observed) {
-        self.add(|history| history.observed.push(observed));
-    }
-
-    /// Records an observation made by a process that uses a pattern.
-    pub fn pattern(&self, client: ClientId, process: u64, note: Note) {
-        let noted = Noted { at: self.now(), client, process, note };
-        self.add(|history| history.patterns.push(noted));
-    }
-
-    /// Records an acknowledged renewal.
     pub fn renewed(&self, session: u64, ttl_ms: u64, sent: Time) {
         let renewed = Renewed { session, ttl_ms, sent, acknowledged: self.now() };
         self.add(|history| history.renewals.push(renewed));
@@ -147,38 +127,18 @@ impl Recorder {
         });
     }
 
-    /// Records that a request used these parts of the public API.
-    pub fn used(&self, parts: BTreeSet<u16>) {
-        self.add(|history| history.used.extend(parts));
-    }
-
     /// Records the result of an operation that had to succeed.
     pub fn liveness(&self, liveness: Liveness) {
         self.add(|history| history.liveness.push(liveness));
     }
 
-    /// Records the final keyspace.
     pub fn last(&self, seen: Vec<Seen>, revision: u64) {
         self.add(|history| (history.last, history.last_revision) = (seen, revision));
-    }
-
-    /// Records a clock's drift from true time, in parts per million, and whether that drift is
-    /// within the allowed maximum. The history keeps the greatest drift reported.
-    pub fn drift(&self, ppm: u64, within_allowance: bool) {
-        self.add(|history| {
-            history.drift_ppm_max = history.drift_ppm_max.max(ppm);
-            history.clocks_within_allowance &= within_allowance;
-        });
     }
 
     /// Records that a replica applied an entry or installed a snapshot.
     pub fn applied(&self, applied: Applied) {
         self.add(|history| history.applied.push(applied));
-    }
-
-    /// Records a server's report of its own state.
-    pub fn account(&self, account: Account) {
-        self.add(|history| history.accounts.push(account));
     }
 
     /// Records that two replicas have different states after the same entry.
@@ -187,23 +147,10 @@ impl Recorder {
         self.add(|history| history.differences.push(difference));
     }
 
-    /// Records that a server exited although nobody asked it to. `excused` is true if its disk had
-    /// failed.
-    pub fn failed(&self, server: Server, why: String, excused: bool) {
-        let failure = Failure { at: self.now(), server, why, excused };
-        self.add(|history| history.failures.push(failure));
-    }
-
     /// Returns true if no replica has reported this entry's effects yet.
     #[must_use]
     pub fn is_news(&self, index: u64) -> bool {
         !self.book().history.entries.contains_key(&index)
-    }
-
-    /// Records the feature level of a starting server.
-    pub fn level(&self, server: Server, level: u32) {
-        let at = self.now();
-        self.add(|history| history.levels.push(Level { at, server, level }));
     }
 
     /// Records the voters that are in effect starting at the entry `index`. There is one group of
@@ -241,12 +188,9 @@ impl Recorder {
     /// present.
     pub fn leads(&self, server: Server, term: u64) {
         let now = self.now();
-        self.add(|history| {
-            let led = history.leaders.iter_mut().rev().find(|led| led.server == server && led.term == term);
-            match led {
-                Some(led) => led.until = now,
-                None => history.leaders.push(Led { server, term, from: now, until: now }),
-            }
+        self.add(|history| match history.leaders.iter_mut().rfind(|led| led.server == server && led.term == term) {
+            Some(led) => led.until = now,
+            None => history.leaders.push(Led { server, term, from: now, until: now }),
         });
     }
 
@@ -256,7 +200,6 @@ impl Recorder {
         self.add(|history| history.votes.push(voted));
     }
 
-    /// Records that a server has lost its disk.
     pub fn lost_disk(&self, server: Server) {
         let lost = (server, self.now());
         self.add(|history| history.lost_disks.push(lost));
@@ -283,11 +226,6 @@ impl Recorder {
         self.add(|history| history.is_beyond_assumptions = true);
     }
 
-    pub fn restore(&self, restore: Restore) {
-        self.add(|history| history.restores.push(restore));
-    }
-
-    /// Reads the history so far.
     pub fn read<T>(&self, read: impl FnOnce(&History) -> T) -> T {
         read(&self.book().history)
     }
@@ -317,7 +255,7 @@ impl Recorder {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.inner.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Appends an item to one of the history's lists, and returns a handle for updates. If the
@@ -360,7 +298,6 @@ pub struct OpenCall {
 }
 
 impl OpenCall {
-    /// Records the call's outcome.
     pub fn end(mut self, ended: Ended) {
         self.close(ended);
     }
@@ -427,7 +364,6 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
-    use crate::history::Answer;
 
     fn recorder() -> (Recorder, Arc<AtomicU64>) {
         let clock = Arc::new(AtomicU64::new(1));

@@ -15,7 +15,6 @@ pub struct Tokens {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restore {
     pub at: Time,
-    /// The backup's revision.
     pub revision: u64,
     /// The number of revisions that the operator asked to skip.
     pub jump: u64,

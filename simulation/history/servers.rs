@@ -16,7 +16,6 @@ pub struct Entry {
     /// Revisions that appeared in a reply but may not have changed any key, such as the revision
     /// that an `Advance` jumps to.
     pub advanced: Vec<u64>,
-    /// Sessions that expired.
     pub expired: Vec<u64>,
     /// Sessions that were opened, with their TTLs in milliseconds.
     pub opened: Vec<(u64, u64)>,
@@ -53,6 +52,11 @@ pub struct Entry {
     /// The state's clock after the entry, in milliseconds. `None` unless a replica reported the
     /// entry.
     pub clock_ms: Option<u64>,
+    /// The sessions that the entry opened or renewed, each with the time that the state gives it,
+    /// in milliseconds.
+    pub remaining_ms: Vec<(u64, u64)>,
+    /// The next time on the state's clock at which a session or a key expires.
+    pub next_deadline_ms: Option<u64>,
     /// The leader's timestamp on the entry, in milliseconds. 0 if the entry has no timestamp, or if
     /// no replica reported the entry.
     pub stamp_ms: u64,

@@ -2,7 +2,7 @@
 
 use ringfence_core::KeyVersion;
 
-use super::{ClientId, Seen, Time};
+use super::{ClientId, Seen, Time, text};
 
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,7 +15,6 @@ pub struct Version {
 
 impl From<&KeyVersion> for Version {
     fn from(version: &KeyVersion) -> Self {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let value = (!version.deleted).then(|| text(&version.value));
         Self { revision: version.mod_revision, key: text(&version.key), value }
     }

@@ -133,7 +133,6 @@ pub struct Stat {
     pub owner: u64,
     /// The length of the node's data, in bytes.
     pub data_length: u64,
-    /// The number of the node's children.
     pub children: u64,
 }
 

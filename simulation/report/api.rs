@@ -6,7 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
-use prost::Message;
+use prost::{Message, encoding::decode_varint};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Type};
 
 /// The protobuf package of the public API.
@@ -14,21 +14,18 @@ const PACKAGE: &str = "ringfence.v1";
 
 pub type Part = u16;
 
+type ByName<'a, T> = BTreeMap<String, &'a T>;
+
 /// The parts of the public API, read from its descriptors.
 #[derive(Debug, Default)]
 pub struct Api {
     /// Names of all parts, in the order in which they appear in the descriptors. Examples:
     /// `Kv.Put`, `PutRequest.key`, `ClaimMode.SHARED`.
     parts: Vec<String>,
-    calls: BTreeMap<String, Call>,
+    /// For each call's path, its part and the full name of its request.
+    calls: BTreeMap<String, (Part, String)>,
     requests: BTreeMap<String, BTreeMap<u32, Field>>,
     enums: BTreeMap<String, BTreeMap<u64, Part>>,
-}
-
-#[derive(Debug)]
-struct Call {
-    part: Part,
-    request: String,
 }
 
 #[derive(Debug)]
@@ -62,7 +59,7 @@ impl Api {
             for method in &service.method {
                 let part = api.part(format!("{}.{}", service.name(), method.name()));
                 let path = format!("/{PACKAGE}.{}/{}", service.name(), method.name());
-                api.calls.insert(path, Call { part, request: method.input_type().to_owned() });
+                api.calls.insert(path, (part, method.input_type().to_owned()));
                 api.reach(method.input_type(), &messages, &enums);
             }
         }
@@ -75,12 +72,7 @@ impl Api {
     }
 
     /// Adds a message that requests can contain, with all its nested types.
-    fn reach(
-        &mut self,
-        name: &str,
-        messages: &BTreeMap<String, &DescriptorProto>,
-        enums: &BTreeMap<String, &EnumDescriptorProto>,
-    ) {
+    fn reach(&mut self, name: &str, messages: &ByName<'_, DescriptorProto>, enums: &ByName<'_, EnumDescriptorProto>) {
         let Some(message) = messages.get(name).filter(|_| !self.requests.contains_key(name)) else { return };
         let mut fields = BTreeMap::new();
         for field in &message.field {
@@ -114,9 +106,9 @@ impl Api {
     /// values that were never set.
     #[must_use]
     pub fn unused(&self, used: &BTreeSet<Part>) -> Vec<&str> {
-        let mut wanted: BTreeSet<Part> = self.calls.values().map(|call| call.part).collect();
-        for call in self.calls.values().filter(|call| used.contains(&call.part)) {
-            self.gather(&call.request, &mut BTreeSet::new(), &mut wanted);
+        let mut wanted: BTreeSet<Part> = self.calls.values().map(|(part, _)| *part).collect();
+        for (_, request) in self.calls.values().filter(|(part, _)| used.contains(part)) {
+            self.gather(request, &mut BTreeSet::new(), &mut wanted);
         }
         wanted.difference(used).filter_map(|part| self.parts.get(usize::from(*part))).map(String::as_str).collect()
     }
@@ -137,9 +129,9 @@ impl Api {
     #[must_use]
     pub fn used(&self, path: &str, request: &[u8]) -> BTreeSet<Part> {
         let mut used = BTreeSet::new();
-        if let Some(call) = self.calls.get(path) {
-            used.insert(call.part);
-            self.read(&call.request, request, &mut used);
+        if let Some((part, name)) = self.calls.get(path) {
+            used.insert(*part);
+            self.read(name, request, &mut used);
         }
         used
     }
@@ -149,18 +141,18 @@ impl Api {
     fn read(&self, name: &str, mut bytes: &[u8], used: &mut BTreeSet<Part>) -> Option<()> {
         let fields = self.requests.get(name)?;
         while !bytes.is_empty() {
-            let tag = varint(&mut bytes)?;
+            let tag = decode_varint(&mut bytes).ok()?;
             let field = fields.get(&u32::try_from(tag >> 3).ok()?);
             let holds = field.and_then(|field| field.holds.as_deref());
             used.extend(field.map(|field| field.part));
             match tag & 7 {
                 0 => {
-                    let value = varint(&mut bytes)?;
+                    let value = decode_varint(&mut bytes).ok()?;
                     used.extend(holds.and_then(|name| self.enums.get(name)?.get(&value)));
                 }
                 1 => bytes = bytes.get(8..)?,
                 2 => {
-                    let length = usize::try_from(varint(&mut bytes)?).ok()?;
+                    let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
                     let (inner, rest) = bytes.split_at_checked(length)?;
                     bytes = rest;
                     if let Some(name) = holds {
@@ -173,10 +165,6 @@ impl Api {
         }
         Some(())
     }
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    prost::encoding::decode_varint(bytes).ok()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Flattens a history into events, each with a time and a lane (the part of the world in which it
 //! happened).
 
-use std::collections::{BTreeMap, btree_map::Entry as Place};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::words;
 use crate::history::{Applied, Condition, Entry, History, Machine, Server, Time};
@@ -11,7 +11,6 @@ use crate::history::{Applied, Condition, Entry, History, Machine, Server, Time};
 pub enum Lane {
     /// A fault, or a link being cut or repaired.
     World,
-    /// An event on this server.
     Server(Server),
     /// An event on any client.
     Clients,
@@ -31,9 +30,15 @@ pub fn events(history: &History) -> Vec<Event> {
     let mut all = Events::default();
     all.faults(history);
     all.conditions(history);
-    all.leaders(history);
+    for led in &history.leaders {
+        all.add(led.from, Lane::Server(led.server), format!("LEADS in term {}", led.term >> 8));
+    }
     all.applied(history);
-    all.calls(history);
+    for call in &history.calls {
+        let what = format!("{}: {}", call.client, words::action(&call.action));
+        all.add(call.start, Lane::Clients, format!("{what} …"));
+        all.add(call.end, Lane::Clients, format!("{what} → {}", words::ended(&call.ended)));
+    }
     all.beliefs(history);
     all.watches(history);
     for noted in &history.patterns {
@@ -64,26 +69,13 @@ pub fn events(history: &History) -> Vec<Event> {
 /// Returns all servers that appear in a history, in order of their ids.
 #[must_use]
 pub fn servers(history: &History) -> Vec<Server> {
-    let mut all: Vec<Server> = history.applied.iter().map(|by| by.server).collect();
+    let mut all: BTreeSet<Server> = history.applied.iter().map(|by| by.server).collect();
     all.extend(history.leaders.iter().map(|led| led.server));
     all.extend(history.conditions.iter().filter_map(|changed| match changed.now {
         Condition::Up(Machine::Server(id)) | Condition::Down(Machine::Server(id)) => Some(id),
         _ => None,
     }));
-    all.sort_unstable();
-    all.dedup();
-    all
-}
-
-/// Returns when each entry was first applied on any server.
-#[must_use]
-pub fn first_applied(history: &History) -> BTreeMap<u64, Time> {
-    let mut first = BTreeMap::new();
-    for by in &history.applied {
-        let at = first.entry(by.index).or_insert(by.at);
-        *at = by.at.min(*at);
-    }
-    first
+    all.into_iter().collect()
 }
 
 #[derive(Default)]
@@ -128,38 +120,25 @@ impl Events {
         let link = format!("{}→{}", machine(from), machine(to));
         match self.0.last_mut() {
             Some(last) if last.at == at && last.lane == Lane::World && last.text.starts_with(verb) => {
-                last.text.push(' ');
-                last.text.push_str(&link);
+                last.text += &format!(" {link}")
             }
             _ => self.add(at, Lane::World, format!("{verb} {link}")),
         }
     }
 
-    fn leaders(&mut self, history: &History) {
-        for led in &history.leaders {
-            self.add(led.from, Lane::Server(led.server), format!("LEADS in term {}", led.term >> 8));
-        }
-    }
-
     fn applied(&mut self, history: &History) {
-        let mut told = BTreeMap::new();
+        let mut told = BTreeSet::new();
         // For each server, the event that collects its most recently applied entries, as (position
         // of the event in the list, index of the first entry, index of the last entry).
         let mut runs: BTreeMap<Server, (usize, u64, u64)> = BTreeMap::new();
         for by in &history.applied {
-            let news = match (told.entry(by.index), history.entries.get(&by.index)) {
-                (Place::Vacant(place), Some(entry)) if !by.installed => {
-                    place.insert(());
-                    news(entry)
-                }
-                _ => String::new(),
-            };
             let lane = Lane::Server(by.server);
             if by.installed {
                 runs.remove(&by.server);
                 self.add(by.at, lane, format!("installed a snapshot of {}", by.index));
                 continue;
             }
+            let news = history.entries.get(&by.index).filter(|_| told.insert(by.index)).map(news).unwrap_or_default();
             match runs.get_mut(&by.server) {
                 Some((place, from, until)) if news.is_empty() && by.index == *until + 1 && self.near(*place, by) => {
                     *until = by.index;
@@ -181,22 +160,12 @@ impl Events {
         self.0.get(place).is_some_and(|event| by.at.saturating_sub(event.at) < super::SECOND / 20)
     }
 
-    fn calls(&mut self, history: &History) {
-        for call in &history.calls {
-            let what = words::action(&call.action);
-            self.add(call.start, Lane::Clients, format!("{}: {what} …", call.client));
-            let ended = words::ended(&call.ended);
-            self.add(call.end, Lane::Clients, format!("{}: {what} → {ended}", call.client));
-        }
-    }
-
     /// For each client and lock, adds events for the first and the last time at which the client
     /// believed that it owned the lock.
     fn beliefs(&mut self, history: &History) {
         let mut spans: BTreeMap<(u32, &str, u64), (Time, Time)> = BTreeMap::new();
         for belief in &history.beliefs {
-            let span = spans.entry((belief.client, &belief.lock, belief.token)).or_insert((belief.at, belief.at));
-            span.1 = belief.at;
+            spans.entry((belief.client, &belief.lock, belief.token)).or_insert((belief.at, belief.at)).1 = belief.at;
         }
         for ((client, lock, token), (first, last)) in spans {
             self.add(first, Lane::Clients, format!("{client}: sees itself as owner of {lock}, token {token}"));
@@ -230,15 +199,9 @@ pub fn machine(machine: Machine) -> String {
 
 /// Describes an entry's effects on sessions and locks.
 fn news(entry: &Entry) -> String {
-    let mut news = String::new();
-    for session in &entry.expired {
-        news.push_str(&format!("; session {session} EXPIRES"));
-    }
-    for (lock, _, token) in &entry.ended {
-        news.push_str(&format!("; {lock}: {token} ends"));
-    }
-    for (lock, session, token) in &entry.granted {
-        news.push_str(&format!("; {lock}: {token} OWNS, session {session}"));
-    }
-    news
+    let expired = entry.expired.iter().map(|session| format!("; session {session} EXPIRES"));
+    let ended = entry.ended.iter().map(|(lock, _, token)| format!("; {lock}: {token} ends"));
+    let granted =
+        entry.granted.iter().map(|(lock, session, token)| format!("; {lock}: {token} OWNS, session {session}"));
+    expired.chain(ended).chain(granted).collect()
 }

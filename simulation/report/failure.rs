@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    events::{Event, Lane, events, servers},
+    events::{Event, Lane, events, machine, servers},
     seconds,
+    text::listed,
+    words::shortened,
 };
 use crate::{
     checkers::{Broken, Verdict, promise},
-    history::{Condition, History, Machine, Server, Time},
+    history::{Complaint, Condition, History, Machine, Server, Time},
 };
 
 /// The number of events shown before the violation.
@@ -17,7 +19,7 @@ const EVENTS_BEFORE: usize = 16;
 /// The number of events shown after the violation. A late answer often explains the failure.
 const EVENTS_AFTER: usize = 4;
 /// Maximum length of an event's text, in characters.
-const WIDTH: usize = 110;
+const WIDTH: usize = 111;
 /// A number with at least this many digits is assumed to be a session id. Session ids are random,
 /// whereas revisions and tokens count from 1.
 const SESSION_DIGITS_MIN: usize = 12;
@@ -97,37 +99,27 @@ fn server_status(history: &History, server: Server, at: Time) -> String {
         condition.push_str(&format!(", leads in term {}", led.term >> 8));
     }
     for way in ["to", "from"] {
-        let others = || cut.iter().filter(|(cut, _)| *cut == way).map(|(_, other)| other);
-        let mut names: Vec<String> = others()
-            .filter_map(|other| match other {
-                Machine::Server(id) => Some(id.to_string()),
-                Machine::Client(_) => None,
-            })
-            .collect();
-        let clients = others().count() - names.len();
+        let others = cut.iter().filter(|(cut, _)| *cut == way).map(|(_, other)| *other);
+        let (servers, clients): (Vec<_>, Vec<_>) = others.partition(|other| matches!(other, Machine::Server(_)));
+        let (mut names, clients) = (Vec::from_iter(servers.into_iter().map(machine)), clients.len());
         names.extend((clients > 0).then(|| format!("{clients} clients")));
         if !names.is_empty() {
             condition.push_str(&format!(", cut {way} {}", names.join(" ")));
         }
     }
-    shortened(&condition)
+    shortened(&condition, WIDTH)
 }
 
 /// Lists the warnings that servers logged around the time `at`, newest first. They often explain a
 /// client's failure.
 fn complaints(history: &History, at: Time) -> String {
-    let mut then: Vec<_> = history
-        .complaints
-        .iter()
-        .filter(|one| one.first <= at + COMPLAINTS_WITHIN && one.last + COMPLAINTS_WITHIN >= at)
-        .collect();
+    let is_near = |one: &&Complaint| one.first <= at + COMPLAINTS_WITHIN && one.last + COMPLAINTS_WITHIN >= at;
+    let mut then: Vec<_> = history.complaints.iter().filter(is_near).collect();
     then.sort_by_key(|one| std::cmp::Reverse(one.first));
-    let mut text = String::new();
-    for one in then.into_iter().take(COMPLAINTS_MAX) {
-        let what = shortened(&one.what);
-        text.push_str(&format!("  {}: {} times since {:.3} s: {what}\n", one.server, one.times, seconds(one.first)));
-    }
-    if text.is_empty() { text } else { format!("\nTheir warnings\n{text}") }
+    let lines = then.into_iter().take(COMPLAINTS_MAX).map(|Complaint { server, times, first, what, .. }| {
+        format!("{server}: {times} times since {:.3} s: {}", seconds(*first), shortened(what, WIDTH))
+    });
+    listed("Their warnings", lines)
 }
 
 /// Lists the nearby events that relate to the violation.
@@ -149,7 +141,7 @@ fn around(history: &History, first: &Broken) -> String {
         // Don't list each repaired link. The end of the fault already implies which links were
         // repaired.
         let what = if event.text.starts_with("mended ") { "links mended" } else { &event.text };
-        text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what)));
+        text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what, WIDTH)));
     }
     text
 }
@@ -169,11 +161,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     // Also match keys that have a subject as their prefix, since a claim's key starts with its
     // lock's name.
-    let about = |word: &str| {
-        subjects
-            .iter()
-            .any(|subject| word.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
-    };
+    let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
+    let about = |word: &str| subjects.iter().any(|subject| word.strip_prefix(subject).is_some_and(is_below));
     let names_one = || words(&event.text).any(about);
     match event.lane {
         // Skip events about cut links, since the fault that cut them is already listed. Also skip
@@ -181,13 +170,6 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
         Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),
-    }
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(WIDTH) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
     }
 }
 
@@ -200,16 +182,12 @@ fn further(others: &[&Broken]) -> String {
     }
     let mut of_each: Vec<(&Broken, usize)> = of_each.into_values().collect();
     of_each.sort_by_key(|(broken, _)| broken.at);
-    let mut text = String::new();
-    if !of_each.is_empty() {
-        text.push_str("\nAlso broken\n");
-    }
-    for (broken, count) in of_each.iter().take(OTHERS_MAX) {
-        let what = shortened(broken.what.lines().next().unwrap_or_default());
+    let lines = of_each.iter().take(OTHERS_MAX).map(|(broken, count)| {
+        let what = shortened(broken.what.lines().next().unwrap_or_default(), WIDTH);
         let more = if *count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
-        text.push_str(&format!("  {:10.6}  {}{more}: {what}\n", seconds(broken.at), broken.checker));
-    }
-    text
+        format!("{:10.6}  {}{more}: {what}", seconds(broken.at), broken.checker)
+    });
+    listed("Also broken", lines)
 }
 
 #[cfg(test)]
@@ -232,12 +210,8 @@ mod tests {
         let why = "its snapshot is damaged".to_owned();
         history.failures.push(Failure { at: 4_000_000_000, server: 1, why, excused: false });
         let text = failure_text(&history, 42, &sample::verdict(), "");
-        assert!(
-            text.contains(
-                "  1: down since 4.000 s, ended by itself: its snapshot is damaged, cut to 2 3, cut from 2 3\n"
-            ),
-            "{text}"
-        );
+        let down = "  1: down since 4.000 s, ended by itself: its snapshot is damaged, cut to 2 3, cut from 2 3\n";
+        assert!(text.contains(down), "{text}");
         assert!(text.contains("  2: up since 0.000 s, leads in term 0, cut to 1, cut from 1\n"), "{text}");
     }
 

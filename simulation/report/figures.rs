@@ -28,7 +28,6 @@ pub struct Endings {
 }
 
 impl Endings {
-    /// Returns the total.
     #[must_use]
     pub fn all(self) -> u64 {
         self.ok + self.refused + self.unknown
@@ -39,7 +38,6 @@ impl Endings {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
     pub simulated_seconds: f64,
-    /// Operations by kind.
     pub operations: BTreeMap<String, Endings>,
     /// Refusals by the error's kind.
     pub refusals: BTreeMap<String, u64>,
@@ -76,21 +74,19 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Computes the statistics of a history and its marks.
     #[must_use]
     pub fn of(history: &History, marks: &BTreeMap<&'static str, u64>) -> Self {
         let mut figures = Self {
             simulated_seconds: seconds(history.end),
-            elections: count(history.leaders.iter().map(|led| led.term).collect::<BTreeSet<_>>().iter()),
-            snapshots_installed: count(history.applied.iter().filter(|applied| applied.installed)),
-            watches: count(history.watches.iter()),
-            log_entries: count(history.entries.values()),
+            elections: BTreeSet::from_iter(history.leaders.iter().map(|led| led.term)).len() as u64,
+            snapshots_installed: history.applied.iter().filter(|applied| applied.installed).count() as u64,
+            watches: history.watches.len() as u64,
+            log_entries: history.entries.len() as u64,
             marks: marks.iter().map(|(mark, hits)| ((*mark).to_owned(), *hits)).collect(),
+            lives: BTreeSet::from_iter(history.applied.iter().map(|by| (by.server, by.life))).len() as u64,
             used: history.used.clone(),
             ..Self::default()
         };
-        let lives: BTreeSet<_> = history.applied.iter().map(|by| (by.server, by.life)).collect();
-        figures.lives = count(lives.iter());
         figures.add_calls(history);
         for fault in &history.faults {
             if fault.effective {
@@ -101,7 +97,7 @@ impl Figures {
         }
         let told = history.watches.iter().flat_map(|watch| &watch.told);
         figures.watch_events =
-            told.map(|(_, told)| if let Told::Events(all) = told { count(all.iter()) } else { 0 }).sum();
+            told.map(|(_, told)| if let Told::Events(all) = told { all.len() as u64 } else { 0 }).sum();
         figures.add_entries(history.entries.values());
         figures
     }
@@ -118,28 +114,23 @@ impl Figures {
                 Ended::Unknown => endings.unknown += 1,
             }
             let members = matches!(&call.action, Action::Admin { what } if !what.starts_with("transfer"));
-            if members && matches!(call.ended, Ended::Ok(_)) {
-                self.membership_changes += 1;
-            }
+            self.membership_changes += u64::from(members && matches!(call.ended, Ended::Ok(_)));
         }
     }
 
     fn add_entries<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         let mut last_owner: BTreeMap<&str, u64> = BTreeMap::new();
         for entry in entries {
-            self.sessions_opened += count(entry.opened.iter());
-            self.sessions_expired += count(entry.expired.iter());
+            self.sessions_opened += entry.opened.len() as u64;
+            self.sessions_expired += entry.expired.len() as u64;
             for (lock, _, token) in &entry.granted {
                 self.locks_granted += 1;
                 let before = last_owner.insert(lock, *token);
-                if before.is_some_and(|before| before != *token) {
-                    self.locks_handed_over += 1;
-                }
+                self.locks_handed_over += u64::from(before.is_some_and(|before| before != *token));
             }
         }
     }
 
-    /// Returns the number of operations.
     #[must_use]
     pub fn all_operations(&self) -> u64 {
         self.operations.values().map(|endings| endings.all()).sum()
@@ -179,10 +170,6 @@ impl Figures {
     }
 }
 
-fn count<T>(all: impl Iterator<Item = T>) -> u64 {
-    u64::try_from(all.count()).unwrap_or(u64::MAX)
-}
-
 fn sum(all: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
     for (name, number) in more {
         *all.entry(name.clone()).or_default() += number;
@@ -192,11 +179,9 @@ fn sum(all: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
 /// A violation in the form that reports use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Broken {
-    /// The checker that found the violation.
     pub checker: String,
     /// The earliest time at which the violation is evident, in simulated seconds.
     pub at_seconds: f64,
-    /// The violation's description.
     pub what: String,
 }
 
@@ -236,13 +221,6 @@ impl Run {
             real_seconds: real.as_secs_f64(),
             figures,
         }
-    }
-
-    /// Summarizes a world that panicked or got stuck.
-    #[must_use]
-    pub fn failed(seed: u64, why: &str, real: Duration) -> Self {
-        let broken = Broken { checker: "run".to_owned(), at_seconds: 0.0, what: why.to_owned() };
-        Self { seed, broken: vec![broken], real_seconds: real.as_secs_f64(), ..Self::default() }
     }
 }
 
@@ -300,7 +278,6 @@ impl Totals {
         });
     }
 
-    /// Sets the total real time.
     pub fn took(&mut self, real: Duration) {
         self.real_seconds = real.as_secs_f64();
     }

@@ -6,9 +6,6 @@ use super::{
 };
 
 /// Serializes a seed's result, without a line break.
-///
-/// # Errors
-/// None in practice, since JSON can represent every field.
 pub fn line(run: &Run) -> serde_json::Result<String> {
     serde_json::to_string(run)
 }
@@ -16,26 +13,14 @@ pub fn line(run: &Run) -> serde_json::Result<String> {
 /// Serializes the last line, without a line break: `{"totals": …, "api_unused": […]}`. The second
 /// field lists the parts of the [`Api`] that no client used. It is empty if the run doesn't track
 /// API use.
-///
-/// # Errors
-/// None in practice, as with [`line()`].
 pub fn last(totals: &Totals) -> serde_json::Result<String> {
     let used = &totals.figures.used;
     let unused = if used.is_empty() { Vec::new() } else { Api::get().unused(used) };
     serde_json::to_string(&serde_json::json!({ "totals": totals, "api_unused": unused }))
 }
 
-/// Parses a seed's line that another process wrote.
-///
-/// # Errors
-/// The line is malformed.
-pub fn read(line: &str) -> serde_json::Result<Run> {
-    serde_json::from_str(line)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use serde_json::Value;
 
@@ -44,20 +29,18 @@ mod tests {
 
     #[test]
     fn a_seeds_result_round_trips_through_one_line() {
-        let run = sample::run();
-        let text = line(&run).unwrap();
+        let text = line(&sample::run()).unwrap();
         assert!(!text.contains('\n'));
-        assert_eq!(read(&text).unwrap(), run);
+        assert_eq!(serde_json::from_str::<Run>(&text).unwrap(), sample::run());
     }
 
     #[test]
     fn a_line_describes_a_failure_in_separate_fields() {
-        let value: Value =
-            serde_json::from_str(&line(&Run::failed(7, "a panic", Duration::from_secs(2))).unwrap()).unwrap();
-        assert_eq!(value["seed"], 7);
+        let value: Value = serde_json::from_str(&line(&sample::run()).unwrap()).unwrap();
+        assert_eq!(value["seed"], 42);
         assert_eq!(value["passed"], false);
-        assert_eq!(value["broken"][0]["what"], "a panic");
-        assert_eq!(value["real_seconds"], 2.0);
+        assert_eq!(value["broken"][0]["what"], "1 and 2 own `l` <both>");
+        assert_eq!(value["real_seconds"], 1.5);
     }
 
     #[test]
@@ -68,10 +51,5 @@ mod tests {
         let value: Value = serde_json::from_str(&last(&totals).unwrap()).unwrap();
         assert_eq!(value["totals"]["seeds"], 2);
         assert_eq!(value["totals"]["figures"]["faults"]["kill"], 2);
-    }
-
-    #[test]
-    fn the_totals_do_not_parse_as_a_seed() {
-        assert!(read(&last(&Totals::default()).unwrap()).is_err());
     }
 }

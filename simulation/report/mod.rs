@@ -27,13 +27,9 @@ mod tests;
 pub use failure::{failure_details, failure_text};
 pub use figures::{Broken, Endings, Figures, Run, Totals};
 
-use crate::history::Time;
-
-/// One second, in nanoseconds.
-pub(crate) const SECOND: Time = 1_000_000_000;
+use crate::history::{SECOND, Time};
 
 /// Converts simulated time to seconds.
-#[expect(clippy::cast_precision_loss, reason = "a world lasts for minutes, and is shown to the microsecond")]
 #[must_use]
 pub fn seconds(time: Time) -> f64 {
     time as f64 / SECOND as f64

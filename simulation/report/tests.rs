@@ -62,11 +62,9 @@ fn missed_marks_fail_only_a_large_set() {
 }
 
 #[test]
-fn a_run_that_never_finished_has_failed() {
-    let mut totals = Totals::default();
-    totals.add(&Run::failed(9, "a panic", Duration::from_secs(1)));
-    assert_eq!((totals.seeds, totals.failed), (1, 1));
-    assert_eq!(totals.failures()[0].seed, 9);
+fn only_a_run_with_a_violation_has_failed() {
+    let totals = totals(2);
+    assert_eq!((totals.seeds, totals.failed, totals.failures()[0].seed), (2, 1, 0));
 }
 
 #[test]

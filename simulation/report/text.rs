@@ -19,98 +19,70 @@ impl Totals {
     /// Formats the report without its heading and the marks.
     #[must_use]
     pub fn body_text(&self) -> String {
-        let mut text = self.failures_text();
-        text.push_str(&section("Operations", &operations(&self.figures)));
-        let mut faults = counts(self.figures.faults.iter());
-        faults.push(vec!["without effect".to_owned(), self.figures.faults_without_effect.to_string()]);
-        text.push_str(&section("Faults that had an effect", &faults));
-        text.push_str(&section("What happened", &events(&self.figures)));
-        let unknown = counts(self.unknown.iter());
-        if !unknown.is_empty() {
-            text.push_str(&section("Checkers that gave up on a part, in how many seeds", &unknown));
-        }
-        text
+        let (figures, mut text) = (&self.figures, self.failures_text());
+        text += &section("Operations", &operations(figures));
+        let mut faults = rows(&figures.faults);
+        faults.extend(rows([("without effect", figures.faults_without_effect)]));
+        text += &section("Faults that had an effect", &faults);
+        text += &section("What happened", &rows(singles(figures)));
+        text + &section("Checkers that gave up on a part, in how many seeds", &rows(&self.unknown))
     }
 
     fn heading(&self) -> String {
-        let passed = self.seeds - self.failed;
+        let seeds = rows([("seeds", self.seeds), ("passed", self.seeds - self.failed), ("failed", self.failed)]);
+        section("Simulation", &[seeds, rows(self.overview())].concat())
+    }
+
+    /// Returns the times and the amount of work, each with its name.
+    pub(super) fn overview(&self) -> [(&'static str, String); 5] {
         let speed = if self.real_seconds > 0.0 { self.figures.simulated_seconds / self.real_seconds } else { 0.0 };
-        let rows = vec![
-            vec!["seeds".to_owned(), self.seeds.to_string()],
-            vec!["passed".to_owned(), passed.to_string()],
-            vec!["failed".to_owned(), self.failed.to_string()],
-            vec!["simulated time".to_owned(), duration(self.figures.simulated_seconds)],
-            vec!["real time".to_owned(), duration(self.real_seconds)],
-            vec!["simulated seconds a second".to_owned(), format!("{speed:.1}")],
-            vec!["operations".to_owned(), self.figures.all_operations().to_string()],
-            vec!["faults with an effect".to_owned(), self.figures.all_faults().to_string()],
-        ];
-        section("Simulation", &rows)
+        [
+            ("simulated time", duration(self.figures.simulated_seconds)),
+            ("real time", duration(self.real_seconds)),
+            ("simulated seconds a second", format!("{speed:.1}")),
+            ("operations", self.figures.all_operations().to_string()),
+            ("faults with an effect", self.figures.all_faults().to_string()),
+        ]
     }
 
     fn failures_text(&self) -> String {
-        let failures = self.failures();
-        if failures.is_empty() {
-            return String::new();
-        }
-        let mut text = "\nFailed\n".to_owned();
-        for run in failures {
-            if let Some(broken) = &run.broken {
-                let what = broken.what.lines().next().unwrap_or_default();
-                text.push_str(&format!("  seed {}: {}: {what}\n", run.seed, broken.checker));
-            }
-        }
-        text
+        let failures = self.failures().into_iter().filter_map(|run| Some((run.seed, run.broken.as_ref()?)));
+        let lines = failures.map(|(seed, broken)| {
+            format!("seed {seed}: {}: {}", broken.checker, broken.what.lines().next().unwrap_or_default())
+        });
+        listed("Failed", lines)
     }
 
     fn marks_text(&self, all_marks: &[&str]) -> String {
-        let mut text = String::new();
         let row = |(mark, hits): (&String, &u64)| {
             vec![mark.clone(), hits.to_string(), self.seeds_with_mark.get(mark).unwrap_or(&0).to_string()]
         };
         let hit: Vec<_> = self.figures.marks.iter().filter(|(_, hits)| **hits > 0).map(row).collect();
-        if !hit.is_empty() {
-            text.push_str(&section("Marks that were hit: how often, and in how many seeds", &hit));
-        }
-        let missed = self.never_hit(all_marks);
-        if !missed.is_empty() {
-            text.push_str(&format!("\nMarks never hit (from {SEEDS_FOR_ALL_MARKS} seeds on, that is a failure)\n"));
-            for mark in missed {
-                text.push_str(&format!("  {mark}\n"));
-            }
-        }
-        text
+        let missed = format!("Marks never hit (from {SEEDS_FOR_ALL_MARKS} seeds on, that is a failure)");
+        section("Marks that were hit: how often, and in how many seeds", &hit)
+            + &listed(&missed, self.never_hit(all_marks))
     }
-}
 
-impl Totals {
     /// Lists the unused parts of the public API, if the run tracks API use.
     fn api_text(&self) -> String {
         let used = &self.figures.used;
         if used.is_empty() {
             return String::new();
         }
-        let mut text = "\nParts of the public API that no workload used\n".to_owned();
         let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (group, name) in Api::get().unused(used).into_iter().filter_map(|part| part.split_once('.')) {
             groups.entry(group).or_default().push(name);
         }
-        for (group, names) in groups {
-            text.push_str(&format!("  {group}: {}\n", names.join(", ")));
-        }
-        text
+        let lines = groups.iter().map(|(group, names)| format!("{group}: {}", names.join(", ")));
+        listed("Parts of the public API that no workload used", lines)
     }
 }
 
 fn operations(figures: &Figures) -> Vec<Vec<String>> {
-    let row = |name: &str, cells: [&dyn Display; 4]| {
-        let mut row = vec![name.to_owned()];
-        row.extend(cells.iter().map(ToString::to_string));
-        row
-    };
-    let mut rows = vec![row("", [&"all", &"done", &"refused", &"unknown"])];
+    let mut rows = vec![["", "all", "done", "refused", "unknown"].map(String::from).to_vec()];
     for (kind, ends) in &figures.operations {
-        rows.push(row(kind, [&ends.all(), &ends.ok, &ends.refused, &ends.unknown]));
+        let counts = [ends.all(), ends.ok, ends.refused, ends.unknown].map(|count| count.to_string());
+        rows.push([kind.clone()].into_iter().chain(counts).collect());
     }
     rows
 }
@@ -133,18 +105,23 @@ pub(super) fn singles(figures: &Figures) -> [(&'static str, u64); 12] {
     ]
 }
 
-fn events(figures: &Figures) -> Vec<Vec<String>> {
-    singles(figures).iter().map(|(name, count)| vec![(*name).to_owned(), count.to_string()]).collect()
+fn rows(all: impl IntoIterator<Item = (impl Display, impl Display)>) -> Vec<Vec<String>> {
+    all.into_iter().map(|(name, value)| vec![name.to_string(), value.to_string()]).collect()
 }
 
-fn counts<'a>(all: impl Iterator<Item = (&'a String, &'a u64)>) -> Vec<Vec<String>> {
-    all.map(|(name, count)| vec![name.clone(), count.to_string()]).collect()
+/// Formats indented lines under a title. Returns an empty text if there are no lines.
+pub(super) fn listed(title: &str, lines: impl IntoIterator<Item: Display>) -> String {
+    let lines: String = lines.into_iter().map(|line| format!("  {line}\n")).collect();
+    if lines.is_empty() { lines } else { format!("\n{title}\n{lines}") }
 }
 
 /// Formats a titled table. The first column is left-aligned, and the numbers are right-aligned.
+/// Returns an empty text if there are no rows.
 #[must_use]
 pub fn section(title: &str, rows: &[Vec<String>]) -> String {
-    let width = rows.iter().filter_map(|row| row.first()).map(|name| name.chars().count()).max().unwrap_or_default();
+    let Some(width) = rows.iter().filter_map(|row| row.first()).map(|name| name.chars().count()).max() else {
+        return String::new();
+    };
     let mut table = TabWriter::new(Vec::new()).alignment(Alignment::Right).padding(2);
     for row in rows {
         let mut cells = row.iter();

@@ -47,7 +47,6 @@ pub fn kind(action: &Action) -> String {
     kind.to_owned()
 }
 
-/// Describes a request.
 #[must_use]
 pub fn action(action: &Action) -> String {
     match action {
@@ -167,7 +166,6 @@ pub fn told(told: &Told) -> String {
     }
 }
 
-/// Describes a change.
 #[must_use]
 pub fn version(version: &Version) -> String {
     match &version.value {
@@ -179,11 +177,14 @@ pub fn version(version: &Version) -> String {
 /// Describes the keys that a read found.
 #[must_use]
 pub fn seen(all: &[Seen]) -> String {
-    match all {
-        [] => "nothing".to_owned(),
-        all => {
-            let all = all.iter().map(|seen| format!("{}={} (of {})", seen.key, seen.value, seen.mod_revision));
-            all.collect::<Vec<_>>().join(", ")
-        }
+    let each = all.iter().map(|seen| format!("{}={} (of {})", seen.key, seen.value, seen.mod_revision));
+    if all.is_empty() { "nothing".to_owned() } else { each.collect::<Vec<_>>().join(", ") }
+}
+
+/// Truncates a text to this many characters.
+pub(super) fn shortened(text: &str, letters: usize) -> String {
+    if text.chars().count() <= letters {
+        return text.to_owned();
     }
+    text.chars().take(letters - 1).chain(['…']).collect()
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tracing::info;
 
 use super::steps::{ABOVE, agreed, members_proposed, remove, said, same_state, until_true};
-use crate::world::{Kept, World, client};
+use crate::world::{Kept, World, client, member};
 
 /// The delays between the request for the promotion and the power cut.
 const CUTS_MS: [u64; 10] = [0, 1, 2, 3, 4, 5, 6, 8, 12, 30];
@@ -22,11 +22,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         let result = once(&world, cut_ms).await;
         half_done += u32::from(result.map_err(|why| format!("power cut after {cut_ms} ms: {why}"))?);
     }
-    if half_done == 0 {
-        Err("no power cut interrupted a change of voters: choose other delays".to_owned())
-    } else {
-        Ok(())
-    }
+    if half_done > 0 { Ok(()) } else { Err("no power cut interrupted a change of voters: choose other delays".into()) }
 }
 
 /// Runs the scenario for one delay. Returns true if the membership change was half done when the
@@ -35,7 +31,7 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let newcomer = world.new_server();
-    let member = world.member(newcomer);
+    let member = member(newcomer);
     let servers = all.clone();
     let add = async move {
         let cluster = client(&servers, super::DEADLINE)?.cluster();
@@ -53,17 +49,10 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     tokio::time::sleep(Duration::from_millis(cut_ms)).await;
     world.kill(leader, Kept::Nothing);
     drop(promoting.await);
-    let rest: Vec<u64> = world.servers().into_iter().filter(|id| *id != leader).collect();
-    let voting = rest.clone();
-    world.on_client(ABOVE, async move { agreed(voting, leader).await.map(drop) }).await?;
-    let whole = |world: &World| {
-        world.recorder().read(|history| {
-            let newest = history.voters.iter().max_by_key(|voters| voters.index);
-            newest.is_none_or(|voters| voters.groups.len() == 1)
-        })
-    };
-    let half_done = !whole(world);
-    until_true("the change of voters to finish", || whole(world)).await?;
+    let rest = world.servers().into_iter().filter(|id| *id != leader).collect();
+    world.on_client(ABOVE, agreed(rest, leader)).await?;
+    let half_done = world.is_between_voters();
+    until_true("the change of voters to finish", || !world.is_between_voters()).await?;
     info!(half_done, "whole");
 
     // Remove the new server again, so that each round starts from the same members.

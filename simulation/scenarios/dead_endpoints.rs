@@ -10,8 +10,8 @@ use std::time::Duration;
 use ringfence_probes::{hooks::Happening, tcp::TcpStream};
 use tokio::time::{sleep, timeout};
 
-use super::steps::{ABOVE, DEADLINE, agreed, said, same_state};
-use crate::world::{Machine, World, client, until};
+use super::steps::{ABOVE, DEADLINE, agreed, hold, said, same_state, transfer};
+use crate::world::{Machine, World, client, member, until};
 
 const HOLDER: u32 = 1;
 const WAITER: u32 = 2;
@@ -25,7 +25,6 @@ const TTL: Duration = Duration::from_secs(120);
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
-    let others: Vec<u64> = all.iter().copied().filter(|id| *id != leader).collect();
     let dead: Vec<u64> = (0..DEAD).map(|_| world.new_server()).collect();
     // Let the new servers open their ports. In the simulation, a connection to a dead machine hangs
     // only if the port was open.
@@ -34,13 +33,11 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         world.retire(*id);
         world.links(&[Machine::Client(WAITER)], &[Machine::Server(*id)], false);
     }
-    let connect = TcpStream::connect(world.member(dead[0]).client_address);
+    let connect = TcpStream::connect(member(dead[0]).client_address);
     if world.on_client(WAITER, async move { Ok(timeout(DEADLINE, connect).await.is_ok()) }).await? {
         return Err("a dead endpoint answers at once, so the scenario would show nothing".to_owned());
     }
-    let servers = all.clone();
-    let hold = async move { client(&servers, DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };
-    let held = world.on_client(HOLDER, hold).await?;
+    let held = world.on_client(HOLDER, hold(all.clone(), "lock", TTL)).await?;
 
     let endpoints = [dead, all.clone()].concat();
     let wait = async move { client(&endpoints, 6 * DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };
@@ -54,9 +51,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let mut happened = std::iter::from_fn(|| happens.try_recv().ok());
     let member = happened.find(|(.., what)| *what == Happening::WaitBegun).map_or(leader, |(_, id, _)| id);
     if member == leader {
-        let (servers, heir) = (all.clone(), others.first().copied());
-        let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };
-        world.on_client(ABOVE, transfer).await?;
+        world.on_client(ABOVE, transfer(all.clone(), all.iter().copied().find(|id| *id != leader))).await?;
     }
     // Slow down the member's applies, but leave it working otherwise. A member that is cut off
     // would end the wait itself, and a member that hangs would miss the client's pings.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringfence_consensus::AlarmKind;
 
-use super::steps::{ABOVE, DEADLINE, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, agreed, alarm, hold, said, same_state, until_true};
 use crate::world::{Kept, Setup, World, client};
 
 const HOLDER: u32 = 1;
@@ -27,8 +27,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     until_true("the readmission", || world.takes_part(replaced)).await?;
     world.kill(lagging, Kept::Nothing);
     world.on_client(ABOVE, agreed(vec![replaced, whole], lagging)).await?;
-    let hold = async move { client(&[whole], DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };
-    let guard = world.on_client(HOLDER, hold).await?;
+    let guard = world.on_client(HOLDER, hold(vec![whole], "lock", TTL)).await?;
 
     world.kill(whole, Kept::Nothing);
     let newest = world.take_disk(replaced);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ringfence_client::{Client, Error, GetOptions, Op, Txn};
 use tracing::info;
 
-use super::steps::{ABOVE, DEADLINE, agreed, said, same_index, same_state};
+use super::steps::{ABOVE, DEADLINE, agreed, said, same_index, same_state, transfer};
 use crate::world::{Machine, World, client, until};
 
 /// Machine of the client that stays with the majority.
@@ -126,8 +126,7 @@ async fn after(outside: Outside, refused: bool) -> Result<(), String> {
 /// Transfers leadership to `heir`, and checks that the first attempt succeeds.
 async fn hand_over(servers: Vec<u64>, heir: u64) -> Result<(), String> {
     until("the next leader to catch up", || same_index(servers.clone())).await?;
-    let cluster = client(&servers, DEADLINE)?.cluster();
-    let leader = cluster.transfer_leader(Some(heir)).await.map_err(said)?;
+    let leader = transfer(servers, Some(heir)).await?;
     info!(leader, "handed over");
     if leader == heir { Ok(()) } else { Err(format!("leadership was to go to {heir}, and {leader} has it")) }
 }

@@ -10,13 +10,9 @@ use std::time::Duration;
 use ringfence_consensus::AlarmKind;
 
 use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
-use crate::world::{Plan, World, client};
+use crate::world::{World, client};
 
 const FOUNDER: u64 = 1;
-
-pub(super) fn plan() -> Plan {
-    Plan { servers: 1, clients: 3, ..Plan::default() }
-}
 
 pub(super) async fn script(world: World) -> Result<(), String> {
     world.on_client(ABOVE, agreed(vec![FOUNDER], 0)).await?;

@@ -4,7 +4,7 @@
 //! server becomes leader. A scenario fails if one of its assertions fails, or if a checker finds a
 //! violation.
 
-use std::{future::Future, pin::Pin, time::Duration};
+use std::{pin::Pin, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
 use ringfence_probes::{Bug, bugs, seeded};
@@ -48,7 +48,6 @@ pub struct Scenario {
     script: fn(World) -> ScriptFuture,
 }
 
-/// All scenarios.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "leader-cut-off",
@@ -59,13 +58,14 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "quorum-of-both",
         about: "a voter is removed while half of the voters are cut off: nothing is done without majorities of old and new (openraft 1802)",
-        plan: quorum_of_both::plan,
+        plan: || Plan { servers: 4, ..three_servers() },
         script: |world| Box::pin(quorum_of_both::script(world)),
     },
     Scenario {
         name: "replication-goes-on",
         about: "followers are cut off and come back, again and again, and always catch up (openraft 1828)",
-        plan: replication_goes_on::plan,
+        // With frequent snapshots, a follower needs one to catch up after the longer cuts.
+        plan: || Plan { snapshot_entries: 150, keep_entries: 20, ..three_servers() },
         script: |world| Box::pin(replication_goes_on::script(world)),
     },
     Scenario {
@@ -83,7 +83,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "lone-founder",
         about: "the only founder of a cluster that has grown loses its disk, and founds no second one",
-        plan: lone_founder::plan,
+        plan: || Plan { servers: 1, ..three_servers() },
         script: |world| Box::pin(lone_founder::script(world)),
     },
     Scenario {
@@ -166,7 +166,6 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// Finds a scenario by its name.
 #[must_use]
 pub fn by_name(name: &str) -> Option<&'static Scenario> {
     ALL.iter().find(|scenario| scenario.name == name)

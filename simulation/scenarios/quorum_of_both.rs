@@ -12,7 +12,7 @@ use ringfence_client::Client;
 use tracing::info;
 
 use super::steps::{ABOVE, agreed, members_proposed, remove, retried, said, same_state};
-use crate::world::{Machine, Plan, World, client};
+use crate::world::{Machine, World, client, member, until};
 
 /// Machine of the client that is cut off together with the leader.
 const INSIDE: u32 = 1;
@@ -22,10 +22,6 @@ const OUTSIDE: u32 = 2;
 const APART: Duration = Duration::from_secs(4);
 /// The delays between the request for the removal and the partition.
 const CUTS_MS: [u64; 8] = [0, 1, 2, 4, 8, 16, 32, 64];
-
-pub(super) fn plan() -> Plan {
-    Plan { servers: 4, clients: 3, ..Plan::default() }
-}
 
 /// Runs the scenario once for each delay, and replaces the removed voter each time.
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -80,9 +76,9 @@ async fn once(world: &World, round: usize, cut_ms: u64) -> Result<(), String> {
 async fn writes(servers: Vec<u64>, name: String) -> Result<Vec<String>, String> {
     let client = client(&servers, Duration::from_millis(900))?;
     let mut acknowledged = Vec::new();
-    let until = tokio::time::Instant::now() + APART;
+    let end = tokio::time::Instant::now() + APART;
     let mut number = 0;
-    while tokio::time::Instant::now() < until {
+    while tokio::time::Instant::now() < end {
         number += 1;
         let key = format!("{name} {number}");
         if client.kv().put(&key, "x").await.is_ok() {
@@ -98,17 +94,13 @@ async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> 
     remove(&client, leaver).await?;
     world.retire(leaver);
     let newcomer = world.new_server();
-    let member = world.member(newcomer);
-    let add = move |client: Client| {
-        let member = member.clone();
-        async move { client.cluster().add_learner(newcomer, &member.client_address, &member.peer_address).await.map(drop) }
+    let add = move |client: Client| async move {
+        let member = member(newcomer);
+        client.cluster().add_learner(newcomer, &member.client_address, &member.peer_address).await.map(drop)
     };
     retried("adding", &client, add, |members| members.contains(&newcomer)).await?;
-    let promoted = crate::world::until("the promotion", || {
-        let client = client.clone();
-        async move { client.cluster().promote(newcomer, false).await.map(drop).map_err(said) }
-    });
-    promoted.await?;
+    let promote = || async { client.cluster().promote(newcomer, false).await.map(drop).map_err(said) };
+    until("the promotion", promote).await?;
     same_state(world.servers()).await
 }
 

@@ -4,32 +4,25 @@
 //! partition, because an unanswered request blocks the next one. To cause such unanswered requests,
 //! the scenario cuts links during appends and snapshot transfers, and for many different durations.
 
-use std::{
-    sync::Arc,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use tracing::info;
 
 use super::steps::{ABOVE, agreed, same_index, same_state};
-use crate::world::{Machine, Plan, World, client, until};
+use crate::{
+    workload::Stop,
+    world::{Machine, World, client, until},
+};
 
 /// Machine of the client that writes.
 const WRITER: u32 = 1;
 /// The lengths of the cuts.
 const CUTS_MS: [u64; 7] = [20, 150, 400, 1_100, 2_500, 6_000, 20_000];
 
-/// Configures frequent snapshots, so that a follower needs a snapshot to catch up after the longer
-/// cuts.
-pub(super) fn plan() -> Plan {
-    Plan { clients: 3, snapshot_entries: 150, keep_entries: 20, ..Plan::default() }
-}
-
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
-    let over = Arc::new(AtomicBool::new(false));
+    let over = Stop::new();
     let writing = world.spawn_on_client(WRITER, write(all.clone(), over.clone()));
     for (round, cut_ms) in CUTS_MS.into_iter().enumerate() {
         for way in ["both", "to", "from"] {
@@ -45,7 +38,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
             world.on_client(ABOVE, caught_up).await.map_err(why)?;
         }
     }
-    over.store(true, Ordering::Relaxed);
+    over.stop();
     writing.await.map_err(|error| error.to_string())??;
     world.on_client(ABOVE, same_state(all)).await
 }
@@ -61,10 +54,10 @@ fn cut(world: &World, leader: u64, follower: u64, way: &str, up: bool) {
 }
 
 /// Writes until `over` is set.
-async fn write(servers: Vec<u64>, over: Arc<AtomicBool>) -> Result<(), String> {
+async fn write(servers: Vec<u64>, over: Stop) -> Result<(), String> {
     let client = client(&servers, Duration::from_secs(2))?;
     let mut number = 0_u64;
-    while !over.load(Ordering::Relaxed) {
+    while !over.stopped() {
         number += 1;
         let _ = client.kv().put(format!("key {}", number % 7), format!("{number}")).await;
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Error, LockGuard};
+use ringfence_client::Error;
 use tokio::time::{sleep, timeout};
 
-use super::steps::{ABOVE, DEADLINE, add_voter, agreed, backup, said, same_state};
+use super::steps::{ABOVE, DEADLINE, add_voter, agreed, backup, hold, said, same_state};
 use crate::world::{Setup, World, client};
 
 const EARLY_HOLDER: u32 = 1;
@@ -61,10 +61,6 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     world.lose_disk(survivor);
     join(&world, first, survivor).await?;
     world.on_client(ABOVE, same_state(all)).await
-}
-
-async fn hold(servers: Vec<u64>, name: &'static str, ttl: Duration) -> Result<LockGuard, String> {
-    client(&servers, DEADLINE)?.lock(name).ttl(ttl).acquire().await.map_err(said)
 }
 
 /// Starts a server with an empty disk, and makes it a voter of the restored cluster.

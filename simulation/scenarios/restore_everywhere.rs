@@ -96,8 +96,7 @@ async fn up_to_ms(most: u64) {
 
 /// Starts a server with an empty disk, after which the cluster must be whole.
 async fn rejoin(world: &World, id: u64) -> Result<(), String> {
-    world.lose_disk(id);
-    world.reconfigure(id, Setup::Restored { joins: true });
+    world.reset(id, Setup::Restored { joins: true });
     world.boot(id);
     one_cluster(world).await
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ringfence_consensus::AlarmKind;
 use tokio::time::sleep;
 
-use super::steps::{ABOVE, DEADLINE, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, agreed, alarm, said, same_state, transfer, until_true};
 use crate::world::{Setup, World, client};
 
 const HOLDER: u32 = 1;
@@ -48,9 +48,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     // Transfer leadership, so that the holder's client has to search for the leader and reaches the
     // second cluster.
     let heir = others.iter().copied().find(|id| *id != leader);
-    let servers = others.clone();
-    let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };
-    world.on_client(ABOVE, transfer).await?;
+    world.on_client(ABOVE, transfer(others.clone(), heir)).await?;
     let work = async move {
         sleep(2 * TTL).await;
         holder.kv().put("key", "x").await.map_err(said)?;
@@ -65,7 +63,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         return Err("the holder's write went to the second cluster".to_owned());
     }
 
-    world.reset(twin);
+    world.reset(twin, Setup::Member);
     world.boot(twin);
     until_true("the readmission", || world.takes_part(twin)).await?;
     world.on_client(ABOVE, same_state(all)).await

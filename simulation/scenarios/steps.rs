@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use ringfence_client::Client;
+use ringfence_client::{Client, LockGuard};
 use ringfence_consensus::AlarmKind;
 use ringfence_probes::hooks::Happening;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::{
     history::Time,
-    world::{World, client, status, until},
+    world::{World, client, clients::backup_file, member, status, until},
 };
 
-/// The deadline of each call.
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 /// The machine from which a scenario observes all servers. Its links are never cut.
 pub(super) const ABOVE: u32 = 3;
@@ -20,7 +19,7 @@ pub(super) const ABOVE: u32 = 3;
 /// Asks the cluster to add the server `id` and make it a voter. Sends the requests to the server
 /// `through`.
 pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
-    let member = world.member(id);
+    let member = member(id);
     let add = async move {
         let cluster = client(&[through], DEADLINE)?.cluster();
         cluster.add_learner(id, &member.client_address, &member.peer_address).await.map_err(said)?;
@@ -61,12 +60,16 @@ pub(super) async fn members_proposed(mut happens: UnboundedReceiver<(Time, u64, 
 
 /// Takes a backup, and returns its file.
 pub(super) async fn backup(servers: Vec<u64>) -> Result<Vec<u8>, String> {
-    let client = client(&servers, DEADLINE)?;
-    let (mut backup, mut file) = (client.cluster().backup().await.map_err(said)?, Vec::new());
-    while let Some(part) = backup.next().await.map_err(said)? {
-        file.extend_from_slice(&part);
-    }
-    Ok(file)
+    backup_file(&client(&servers, DEADLINE)?).await.map_err(said)
+}
+
+pub(super) async fn hold(servers: Vec<u64>, name: &str, ttl: Duration) -> Result<LockGuard, String> {
+    client(&servers, DEADLINE)?.lock(name).ttl(ttl).acquire().await.map_err(said)
+}
+
+/// Hands leadership over, and returns the new leader.
+pub(super) async fn transfer(servers: Vec<u64>, heir: Option<u64>) -> Result<u64, String> {
+    client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said)
 }
 
 /// Waits until a condition of the world holds.
@@ -99,8 +102,8 @@ async fn one_leader(servers: Vec<u64>, not: u64) -> Result<u64, String> {
 /// Waits until all servers have the same applied index, and checks that their states agree.
 pub(super) async fn same_state(servers: Vec<u64>) -> Result<(), String> {
     let states = until("the same applied index on all", || same_index(servers.clone())).await?;
-    let Some(&(index, hash)) = states.first() else { return Err("there are no servers".to_owned()) };
-    if states.iter().any(|state| *state != (index, hash)) {
+    let first = states.first().ok_or("there are no servers")?;
+    if states.iter().any(|state| state != first) {
         return Err(format!("states differ after the same entries: {states:?}"));
     }
     Ok(())

@@ -18,7 +18,6 @@ impl Chance {
         Self(SmallRng::seed_from_u64(xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), seed)))
     }
 
-    /// Returns true with this probability, in percent.
     pub(super) fn percent(&mut self, of_hundred: u32) -> bool {
         self.0.random_range(0..100) < of_hundred
     }
@@ -46,7 +45,6 @@ impl Chance {
         (!of.is_empty()).then(|| of.get(self.0.random_range(0..of.len())).copied()).flatten()
     }
 
-    /// Shuffles a list.
     pub(super) fn shuffled<T>(&mut self, mut list: Vec<T>) -> Vec<T> {
         for place in (1..list.len()).rev() {
             list.swap(place, self.0.random_range(0..=place));

@@ -14,7 +14,6 @@ use crate::history::{Machine, Server};
 pub enum Damage {
     /// Messages from the first machine don't reach the second machine.
     Cut(Link),
-    /// A machine is paused.
     Paused(Machine),
     /// A server's messages are delayed.
     SlowSends(Server),
@@ -22,9 +21,7 @@ pub enum Damage {
     SlowSyncs(Server),
     /// A server applies committed entries late.
     SlowApplies(Server),
-    /// Syncs of a server's disk fail.
     FailingSyncs(Server),
-    /// A server's disk is full.
     FullDisk(Server),
 }
 
@@ -63,21 +60,15 @@ impl Damages {
         let mut inner = self.inner();
         let Some(faults) = inner.faults.get_mut(&damage) else { return false };
         *faults -= 1;
-        let last = *faults == 0;
-        if last {
-            inner.faults.remove(&damage);
-        }
-        last
+        *faults == 0 && inner.faults.remove(&damage).is_some()
     }
 
     /// Starts the message fault with this number, or ends it if `fault` is `None`. Returns all
     /// active message faults.
     pub fn messages(&self, number: u32, fault: Option<&Fault>) -> Vec<Fault> {
         let mut inner = self.inner();
-        match fault {
-            Some(fault) => drop(inner.messages.insert(number, fault.clone())),
-            None => drop(inner.messages.remove(&number)),
-        }
+        inner.messages.remove(&number);
+        inner.messages.extend(fault.map(|fault| (number, fault.clone())));
         inner.messages.values().cloned().collect()
     }
 

@@ -12,7 +12,7 @@ use ringfence_probes::hooks::Happening;
 use super::{Family, Fault, Ms, Of, Profile, Schedule, Timed, When, Whom, chance::Chance, intensity::Intensity};
 use crate::history::Machine;
 
-/// The default length of a simulated run, in seconds.
+/// The length of a long seed, in seconds.
 pub const SECONDS: u32 = 60;
 /// No fault strikes before this time, so that the cluster can start.
 const QUIET_MS: u64 = 1500;
@@ -47,6 +47,7 @@ impl Schedule {
             level: LEVEL_NEWEST,
             clients: 5,
             seconds: SECONDS,
+            is_small: false,
             heartbeat_ms: 100,
             election_ms: 300,
             snapshot_entries: 500,
@@ -60,7 +61,7 @@ impl Schedule {
         }
     }
 
-    /// Draws the schedule for a seed and a profile. The result is deterministic.
+    /// Draws a long seed's schedule, which has a little of everything. The result is deterministic.
     #[must_use]
     pub fn draw(seed: u64, profile: Profile, seconds: u32) -> Self {
         let mut chance = Chance::new(seed, "world");
@@ -108,18 +109,26 @@ impl Schedule {
         if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
             schedule.upgrade(&mut faults);
         }
+        schedule.with(faults)
+    }
+
+    pub(super) fn with(self, mut faults: Vec<(When, Fault)>) -> Self {
         // Number the faults in order of time. Faults that are triggered by an event come last.
         faults.sort_by_key(|(when, _)| match when {
             When::At(ms) => (*ms, 0),
             When::On { nth, .. } => (u64::MAX, *nth),
         });
         let timed = |(id, (when, fault))| Timed { id, when, fault };
-        schedule.faults = (1..).zip(faults).map(timed).collect();
-        schedule
+        Self { faults: (1..).zip(faults).map(timed).collect(), ..self }
+    }
+
+    /// Scales the number of times that an event occurs in a long seed to this one.
+    pub(super) fn occurrences(&self, in_long_seed: u64) -> u64 {
+        if self.is_small { in_long_seed.div_ceil(in_long_seed.ilog2().max(1).into()) } else { in_long_seed }
     }
 
     /// Draws what lasts for the whole run. Most clusters are near, since those do the most work.
-    fn geography(&mut self) {
+    pub(super) fn geography(&mut self) {
         let mut chance = Chance::new(self.seed, "geography");
         self.round_trip_ms = match chance.within(0..10) {
             0..4 => 0,
@@ -130,7 +139,7 @@ impl Schedule {
         self.preferred = if chance.percent(25) { chance.between(1, self.servers.into()) } else { 0 };
     }
 
-    fn millis(&self) -> u64 {
+    pub(super) fn millis(&self) -> u64 {
         u64::from(self.seconds) * 1000
     }
 
@@ -168,7 +177,7 @@ impl Schedule {
     /// Drops some messages between servers for a third of the run. The goal is that a member
     /// proposes to requeue the claims of a lock set, and doesn't learn the outcome. Killing leaders
     /// rarely achieves that.
-    fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
         let at = Chance::new(self.seed, "lost requeues").between(0, self.millis() / 2);
         faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 100, ms: Ms(self.millis() / 3) }));
     }
@@ -210,7 +219,7 @@ impl Schedule {
         }
     }
 
-    fn clocks(&self, mut chance: Chance, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn clocks(&self, mut chance: Chance, faults: &mut Vec<(When, Fault)>) {
         let wild = self.profile == Profile::Drift;
         if !wild && chance.percent(30) {
             return;
@@ -237,9 +246,9 @@ impl Schedule {
     }
 
     /// Draws faults that are triggered by internal events.
-    fn tied(&self, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn tied(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "tied");
-        for _ in 0..chance.log_uniform(1, 24) {
+        for _ in 0..chance.log_uniform(1, self.occurrences(24)) {
             let Some(happening) = chance.pick(HAPPENINGS) else { return };
             // For a rare event, pick an early occurrence. The event might not occur often enough to
             // reach a later occurrence, and the fault wouldn't fire.
@@ -249,9 +258,9 @@ impl Schedule {
                 Happening::VoteWritten | Happening::Led => 12,
                 _ => 5,
             };
-            let nth = chance.log_uniform(1, most);
+            let nth = chance.log_uniform(1, self.occurrences(most));
             let delay_ms = if chance.percent(70) { 0 } else { chance.log_uniform(1, 500) };
-            let down_ms = Ms(chance.log_uniform(50, 8000));
+            let down_ms = Ms(chance.log_uniform(50, if self.is_small { 1500 } else { 8000 }));
             let whom = if chance.percent(75) { Whom::There } else { Whom::Leader };
             let fault = match chance.within(0..12) {
                 0..3 if self.profile == Profile::LostDisk => Fault::EmptyDisk { whom, down_ms },
@@ -271,7 +280,7 @@ impl Schedule {
 
     /// Starts some clusters at an older feature level, and upgrades most of those under load and
     /// faults.
-    fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
         // The `moments` profile always starts at the newest feature level, because many of its rare
         // situations need that level.
@@ -292,7 +301,7 @@ impl Schedule {
 
     /// In runs with membership changes, kills leaders between the two steps of a change of voters.
     /// With randomly timed faults, only one seed in a hundred would kill a leader at that point.
-    fn halved_changes(&self, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn halved_changes(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "halved changes");
         let changes = faults.iter().any(|(_, fault)| fault.family() == Family::Members);
         if !changes || chance.percent(30) {
@@ -307,17 +316,21 @@ impl Schedule {
     }
 
     /// Breaks connections just after a request took effect, and before its answer is sent.
-    fn broken_answers(&self, faults: &mut Vec<(When, Fault)>) {
+    pub(super) fn broken_answers(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "broken answers");
         if chance.percent(50) {
             return;
         }
-        for _ in 0..chance.log_uniform(1, 24) {
+        for _ in 0..chance.log_uniform(1, self.occurrences(24)) {
             let (happening, most) = match chance.percent(70) {
                 true => (Happening::EntriesSynced, 2000),
                 false => (Happening::Granted, 300),
             };
-            let when = When::On { happening, nth: chance.log_uniform(1, most), delay_ms: chance.log_uniform(1, 8) - 1 };
+            let when = When::On {
+                happening,
+                nth: chance.log_uniform(1, self.occurrences(most)),
+                delay_ms: chance.log_uniform(1, 8) - 1,
+            };
             let (whom, ms) =
                 (if chance.percent(50) { Whom::There } else { Whom::Leader }, Ms(chance.log_uniform(5, 100)));
             let fault = match chance.within(0..4) {

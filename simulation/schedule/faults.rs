@@ -39,7 +39,6 @@ impl Family {
         Family::Members,
     ];
 
-    /// Returns the family's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -62,8 +61,14 @@ macro_rules! faults {
         $(#[$doc:meta])*
         $fault:ident = $name:literal in $family:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }
     )*) => {
-        /// A fault. In every variant that has them, the field `ms` is the fault's duration, and the
-        /// field `whom` is the affected server.
+        /// A fault. Fields with these names mean the same in every variant:
+        ///
+        /// - `whom`: the affected server.
+        /// - `ms`: the fault's duration.
+        /// - `down_ms`: the time until the machine restarts, or is replaced.
+        /// - `by_ms`: the added delay, or its maximum if the fault draws each delay.
+        /// - `permille`: the share of messages affected, in thousandths.
+        /// - `kept`: the part of the unsynced writes that survives.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Fault { $($(#[$doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
 
@@ -102,8 +107,6 @@ macro_rules! faults {
                 let mut all = Vec::new();
                 match self {
                     $(Fault::$fault { $($field,)* } => {
-                        // Avoids an `unused_mut` warning for a fault without fields.
-                        let _ = &mut all;
                         $(if let Some(less) = $field.smaller() {
                             let mut fault = self.clone();
                             if let Fault::$fault { $field, .. } = &mut fault {
@@ -117,6 +120,14 @@ macro_rules! faults {
             }
         }
     };
+}
+
+impl Fault {
+    /// Returns the server that the fault strikes, or that a transfer makes the leader.
+    pub(super) fn victim(&self) -> Option<Whom> {
+        let (_, word) = self.parts().into_iter().find(|(name, _)| ["whom", "to"].contains(name))?;
+        Whom::read(&word).ok()
+    }
 }
 
 /// The unparsed fields of a fault.
@@ -151,16 +162,13 @@ faults! {
     }
     /// A group of servers and clients is cut off from all other machines.
     Split = "split" in Network {
-        /// The servers that are cut off together.
         side: Vec<Whom>,
-        /// The clients that stay with those servers.
         clients: Vec<u32>,
         ms: Ms,
     }
     /// The servers split into two halves that can't reach each other, except for one server that
     /// still reaches both halves.
     Bridge = "bridge" in Network {
-        /// The server that reaches all others.
         middle: Whom,
         ms: Ms,
     }
@@ -176,7 +184,6 @@ faults! {
     /// All messages from a server are delayed.
     Slow = "slow" in Network {
         whom: Whom,
-        /// The added delay.
         by_ms: Ms,
         ms: Ms,
     }
@@ -200,46 +207,38 @@ faults! {
     /// Some messages arrive late, and later messages may overtake them.
     Late = "late" in Messages {
         of: Of,
-        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// The longest added delay.
         by_ms: Ms,
         ms: Ms,
     }
     /// All messages get small random delays, which reorder them.
     Shuffled = "shuffled" in Messages {
         of: Of,
-        /// The longest added delay.
         by_ms: Ms,
         ms: Ms,
     }
     /// Some messages arrive twice.
     Twice = "twice" in Messages {
         of: Of,
-        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// The longest delay of the duplicate.
         by_ms: Ms,
         ms: Ms,
     }
     /// Some messages never arrive.
     Lost = "lost" in Messages {
         of: Of,
-        /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
     /// Some requests are handled, but their answers are lost.
     Unanswered = "unanswered" in Messages {
         of: Of,
-        /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
     /// Some messages never arrive, and the sender waits until its deadline.
     Hanging = "hanging" in Messages {
         of: Of,
-        /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
@@ -247,23 +246,19 @@ faults! {
     /// Client connections to a server break at a boundary between messages.
     Broken = "broken" in Connections {
         whom: Whom,
-        /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
     /// Client connections to a server break in the middle of a message.
     Torn = "torn" in Connections {
         whom: Whom,
-        /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
     /// Connections between a server and clients stall now and then, and deliver their data late.
     Stalled = "stalled" in Connections {
         whom: Whom,
-        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// The longest stall.
         by_ms: Ms,
         ms: Ms,
     }
@@ -271,9 +266,7 @@ faults! {
     /// A server loses power, and may lose some or all of its unsynced writes.
     Kill = "kill" in Process {
         whom: Whom,
-        /// The part of the unsynced writes that survives.
         kept: Kept,
-        /// The time until the server restarts.
         down_ms: Ms,
     }
     /// A server stops gracefully.
@@ -294,31 +287,25 @@ faults! {
     /// A client's machine is switched off in the middle of its work, and restarts with no state.
     Off = "off" in Process {
         client: u32,
-        /// The time until the machine restarts.
         down_ms: Ms,
     }
     /// A server crashes again and again.
     Storm = "storm" in Process {
         whom: Whom,
-        /// The number of crashes.
         times: u32,
-        /// The part of the unsynced writes that survives each crash.
         kept: Kept,
         /// The time for which the server runs between crashes.
         up_ms: Ms,
-        /// The time for which the server is down after each crash.
         down_ms: Ms,
     }
     /// All servers lose power at once.
     Blackout = "blackout" in Process {
-        /// The part of the unsynced writes that survives on each server.
         kept: Kept,
         /// The time until the servers restart, one after the other.
         down_ms: Ms,
     }
     /// The servers restart one by one, and are upgraded to a version with a newer feature level.
     Rolling = "rolling" in Process {
-        /// The time for which each server is down.
         down_ms: Ms,
         /// The pause before the next server stops.
         gap_ms: Ms,
@@ -327,28 +314,24 @@ faults! {
     /// empty disk.
     LostDisk = "lost-disk" in Process {
         whom: Whom,
-        /// The time until the server is replaced.
         down_ms: Ms,
     }
 
     /// A server loses its disk, and is started again with an empty one, under its old id.
     EmptyDisk = "empty-disk" in Process {
         whom: Whom,
-        /// The time until the server restarts.
         down_ms: Ms,
     }
 
     /// Syncs take longer.
     SlowSync = "slow-sync" in Disk {
         whom: Whom,
-        /// The longest time that a sync takes.
         by_ms: Ms,
         ms: Ms,
     }
     /// A server applies committed entries late. While it lags, it answers from an older state.
     SlowApply = "slow-apply" in Disk {
         whom: Whom,
-        /// The added delay.
         by_ms: Ms,
         ms: Ms,
     }
@@ -369,7 +352,6 @@ faults! {
         whom: Whom,
         /// The position of the corrupt record, counted back from the end of the log.
         back: u64,
-        /// The time for which the server is down.
         down_ms: Ms,
         /// The time from the restart until the server is replaced.
         ms: Ms,
@@ -377,7 +359,6 @@ faults! {
 
     /// A clock runs at a different rate, until another fault changes the rate again.
     Clock = "clock" in Clocks {
-        /// The machine whose clock changes.
         node: Machine,
         /// The drift from true time, in parts per million. A negative value makes the clock run
         /// slow.
@@ -403,7 +384,6 @@ faults! {
     }
     /// Leadership is handed over.
     Transfer = "transfer" in Members {
-        /// The new leader.
         to: Whom,
     }
 
@@ -420,7 +400,6 @@ faults! {
     /// A server learns late that a quorum has confirmed its linearizable reads.
     SlowConfirm = "slow-confirm" in Moments {
         whom: Whom,
-        /// The added delay.
         by_ms: Ms,
         ms: Ms,
     }
@@ -435,14 +414,12 @@ faults! {
     /// empties its disk.
     OnlySnapshots = "only-snapshots" in Mishaps {
         whom: Whom,
-        /// The time until the server restarts.
         down_ms: Ms,
     }
     /// A server loses its snapshots, and keeps its log. If it refuses to start, the operator
     /// empties its disk.
     OnlyLog = "only-log" in Mishaps {
         whom: Whom,
-        /// The time until the server restarts.
         down_ms: Ms,
     }
     /// A server is replaced by a second cluster that has the same name and listens on the server's

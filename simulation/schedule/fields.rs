@@ -2,7 +2,6 @@
 
 use crate::history::Machine;
 
-/// A field of a fault.
 pub trait Field: Sized {
     /// Formats the field as one word.
     fn show(&self) -> String;
@@ -26,9 +25,7 @@ pub struct Ms(pub u64);
 /// The server that a fault strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Whom {
-    /// The server with this id.
     Server(u64),
-    /// The current leader.
     Leader,
     /// The `n`th follower, counting from 1, with the followers sorted by id.
     Follower(u8),
@@ -74,11 +71,6 @@ pub(super) fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }
 
-/// Halves a number. Returns `None` if the number is 1 or less.
-fn half(number: u64) -> Option<u64> {
-    (number > 1).then_some(number / 2)
-}
-
 impl Field for Ms {
     fn show(&self) -> String {
         self.0.to_string()
@@ -89,7 +81,7 @@ impl Field for Ms {
     }
 
     fn smaller(&self) -> Option<Self> {
-        half(self.0).map(Self)
+        (self.0 > 1).then_some(Self(self.0 / 2))
     }
 }
 
@@ -120,15 +112,13 @@ impl Field for Whom {
     }
 
     fn read(word: &str) -> Result<Self, String> {
-        match word {
-            "leader" => Ok(Whom::Leader),
-            "there" => Ok(Whom::There),
-            word => match word.strip_prefix("follower-") {
-                Some(place) => number(place).map(Whom::Follower),
-                None => number(word)
-                    .map(Whom::Server)
-                    .map_err(|_| format!("`{word}` is no server: an id, leader, follower-N or there")),
-            },
+        match (word, word.strip_prefix("follower-")) {
+            ("leader", _) => Ok(Whom::Leader),
+            ("there", _) => Ok(Whom::There),
+            (_, Some(place)) => number(place).map(Whom::Follower),
+            _ => number(word)
+                .map(Whom::Server)
+                .map_err(|_| format!("`{word}` is no server: an id, leader, follower-N or there")),
         }
     }
 }
@@ -170,21 +160,12 @@ impl Field for Kept {
 
 impl Field for Of {
     fn show(&self) -> String {
-        match self {
-            Of::Raft => "raft",
-            Of::Calls => "calls",
-            Of::Both => "both",
-        }
-        .to_owned()
+        format!("{self:?}").to_lowercase()
     }
 
     fn read(word: &str) -> Result<Self, String> {
-        match word {
-            "raft" => Ok(Of::Raft),
-            "calls" => Ok(Of::Calls),
-            "both" => Ok(Of::Both),
-            _ => Err(format!("`{word}` is no kind of messages: raft, calls or both")),
-        }
+        let found = [Of::Raft, Of::Calls, Of::Both].into_iter().find(|of| of.show() == word);
+        found.ok_or_else(|| format!("`{word}` is no kind of messages: raft, calls or both"))
     }
 }
 
@@ -195,9 +176,6 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn read(word: &str) -> Result<Self, String> {
-        match word {
-            "none" => Ok(Vec::new()),
-            words => words.split(',').map(T::read).collect(),
-        }
+        if word == "none" { Ok(Vec::new()) } else { word.split(',').map(T::read).collect() }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    future::Future,
     sync::Arc,
     time::Duration,
 };
@@ -97,7 +96,6 @@ impl<T: Target> Injector<T> {
         self.injection.mend_all(servers).await;
     }
 
-    /// Repairs everything.
     pub async fn mend_all(&self) {
         self.injection.mend_all(&self.target().servers()).await;
     }
@@ -149,17 +147,20 @@ impl<T: Target> Injection<T> {
         self.target.boot(server, || self.shared.damages.may_boot(server, self.over())).await;
     }
 
+    pub(super) async fn boot_after(&self, server: Server, down: Ms) {
+        self.sleep(down).await;
+        self.boot(server).await;
+    }
+
     async fn cut(&self, links: &[Link]) -> bool {
         let first = links.iter().copied().filter(|link| self.shared.damages.begins(Damage::Cut(*link)));
-        let first: Vec<Link> = first.collect();
-        self.target.set_links(&first, false).await
+        self.target.set_links(&Vec::from_iter(first), false).await
     }
 
     async fn mend(&self, links: &[Link]) {
         if !self.over() {
             let last = links.iter().copied().filter(|link| self.shared.damages.ends(Damage::Cut(*link)));
-            let last: Vec<Link> = last.collect();
-            self.target.set_links(&last, true).await;
+            self.target.set_links(&Vec::from_iter(last), true).await;
         }
     }
 
@@ -168,10 +169,8 @@ impl<T: Target> Injection<T> {
             return;
         }
         self.target.begins(&timed, there);
-        let what = match there {
-            Some(there) => format!("{} (fault {}, there: {there})", timed.fault, timed.id),
-            None => format!("{} (fault {})", timed.fault, timed.id),
-        };
+        let place = there.map(|there| format!(", there: {there}")).unwrap_or_default();
+        let what = format!("{} (fault {}{place})", timed.fault, timed.id);
         let record = Record { recorder: self.target.recorder().clone(), kind: timed.fault.kind(), what };
         match &timed.fault {
             Fault::Late { ms, .. }
@@ -207,47 +206,17 @@ impl<T: Target> Injection<T> {
     /// Injects a fault that affects a single server, or a fault that only this kind of target
     /// supports.
     async fn on_server(&self, fault: &Fault, there: Option<Server>, record: Record) {
-        let (Fault::Kill { whom, .. }
-        | Fault::Stop { whom, .. }
-        | Fault::Pause { whom, .. }
-        | Fault::Storm { whom, .. }
-        | Fault::Flap { whom, .. }
-        | Fault::Slow { whom, .. }
-        | Fault::SlowSync { whom, .. }
-        | Fault::SlowApply { whom, .. }
-        | Fault::SlowConfirm { whom, .. }
-        | Fault::FailingSync { whom, .. }
-        | Fault::FullDisk { whom, .. }
-        | Fault::Broken { whom, .. }
-        | Fault::Torn { whom, .. }
-        | Fault::Stalled { whom, .. }
-        | Fault::LostDisk { whom, .. }
-        | Fault::EmptyDisk { whom, .. }
-        | Fault::Rot { whom, .. }
-        | Fault::OnlySnapshots { whom, .. }
-        | Fault::OnlyLog { whom, .. }
-        | Fault::Twin { whom, .. }
-        | Fault::FormerDisk { whom, .. }
-        | Fault::RolledBack { whom, .. }
-        | Fault::Misapplied { whom }
-        | Fault::Remove { whom }
-        | Fault::Replace { whom }
-        | Fault::Transfer { to: whom }) = fault
-        else {
-            return T::special(self, fault, None, record).await;
-        };
-        let Some(id) = self.server(*whom, there) else { return record.effective(false) };
+        let Some(whom) = fault.victim() else { return T::special(self, fault, None, record).await };
+        let Some(id) = self.server(whom, there) else { return record.effective(false) };
         let target = &self.target;
         match *fault {
             Fault::Kill { kept, down_ms, .. } => {
                 record.effective(target.kill(id, kept).await);
-                self.sleep(down_ms).await;
-                self.boot(id).await;
+                self.boot_after(id, down_ms).await;
             }
             Fault::Stop { down_ms, .. } => {
                 record.effective(target.stop(id).await);
-                self.sleep(down_ms).await;
-                self.boot(id).await;
+                self.boot_after(id, down_ms).await;
             }
             Fault::Pause { ms, .. } => self.pause(Machine::Server(id), ms, record).await,
             Fault::Storm { times, kept, up_ms, down_ms, .. } => {
@@ -257,8 +226,7 @@ impl<T: Target> Injection<T> {
                         return;
                     }
                     target.kill(id, kept).await;
-                    self.sleep(down_ms).await;
-                    self.boot(id).await;
+                    self.boot_after(id, down_ms).await;
                     self.sleep(up_ms).await;
                 }
             }
@@ -386,8 +354,7 @@ impl<T: Target> Injection<T> {
             let stopped = self.target.stop(server).await;
             record.take().into_iter().for_each(|record| record.effective(stopped));
             self.target.upgrade(server, version);
-            self.sleep(down).await;
-            self.boot(server).await;
+            self.boot_after(server, down).await;
             self.sleep(gap).await;
         }
     }

@@ -36,6 +36,13 @@ pub async fn mend_core(world: &World, faults: &Injector<SimulatedTarget>) -> Opt
     Some(core)
 }
 
+/// Repairs everything, and returns one voter that has its data.
+pub async fn mend_all(world: &World, faults: &Injector<SimulatedTarget>) -> Option<Vec<u64>> {
+    faults.mend_all().await;
+    let (whole, _) = voters(world, faults).await?;
+    Chance::new(world.plan().seed, "core").pick(&whole).map(|voter| vec![voter])
+}
+
 /// Returns the voters if this seed goes on to a slow snapshot.
 #[must_use]
 pub fn voters_for_slow_snapshot(world: &World, faults: &Injector<SimulatedTarget>) -> Option<Vec<u64>> {
@@ -72,10 +79,22 @@ fn break_further(world: &World, id: u64, chance: &mut Chance) {
     let others = world.servers().into_iter().filter(|other| *other != id);
     let links = others.flat_map(|other| [(id, other), (other, id)]);
     let (kind, share) = (chance.within(0..10), chance.pick(&[30, 50, 70, 100]).unwrap_or(100));
-    let links: Vec<_> = links.filter(|_| kind >= 2 && chance.percent(share)).collect();
+    let mut mixing = Chance::new(world.plan().seed, "mixed links");
+    let (is_mixed, cut_parity) = (mixing.percent(40), mixing.within(0..2));
+    let links: Vec<_> = links.filter(|_| kind >= 2 && (chance.percent(share) || is_mixed)).collect();
     let (name, is_effective) = match kind {
         0 => ("lasting-kill", world.kill(id, Kept::Nothing)),
         1 => ("lasting-pause", world.pause(id)),
+        // Small messages still reach every second server, and nothing reaches the others.
+        _ if is_mixed => {
+            for (place, (from, to)) in links.iter().enumerate() {
+                match place / 2 % 2 == cut_parity {
+                    true => _ = world.link(Machine::Server(*from), Machine::Server(*to), false),
+                    false => world.drop_large(*from, *to),
+                }
+            }
+            ("lasting-mix", true)
+        }
         2..5 => {
             links.iter().for_each(|(from, to)| world.drop_large(*from, *to));
             ("lasting-mtu", !links.is_empty())

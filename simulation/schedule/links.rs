@@ -1,5 +1,7 @@
 //! Computes the links that a fault cuts.
 
+use std::collections::BTreeSet;
+
 use super::{Fault, Ms, Whom};
 use crate::history::{Machine, Server};
 
@@ -26,40 +28,30 @@ pub(super) fn cut_by(
     server: impl Fn(Whom) -> Option<Server>,
 ) -> Option<(Vec<Link>, Ms)> {
     let server = |whom: Whom| server(whom).map(Machine::Server);
-    let apart = |servers: Vec<Machine>, clients: &[u32]| match servers.is_empty() {
-        true => Vec::new(),
-        false => {
-            let clients = clients.iter().copied().map(Machine::Client);
-            around(&servers.into_iter().chain(clients).collect::<Vec<_>>(), all)
-        }
+    let apart = |side: &[Whom], clients: &[u32]| {
+        let servers: BTreeSet<Machine> = side.iter().filter_map(|whom| server(*whom)).collect();
+        let side = servers.iter().copied().chain(clients.iter().copied().map(Machine::Client));
+        if servers.is_empty() { Vec::new() } else { around(&Vec::from_iter(side), all) }
     };
+    let servers: Vec<Machine> = all.iter().copied().filter(|one| matches!(one, Machine::Server(_))).collect();
     let out = |whom: Whom| {
         let to = |from: Machine| all.iter().copied().filter(move |to| *to != from).map(move |to| (from, to));
         server(whom).into_iter().flat_map(to).collect::<Vec<Link>>()
     };
     Some(match fault {
-        Fault::Alone { whom, clients, ms } => (apart(server(*whom).into_iter().collect(), clients), *ms),
-        Fault::Split { side, clients, ms } => {
-            let mut side: Vec<Machine> = side.iter().filter_map(|whom| server(*whom)).collect();
-            side.sort_unstable();
-            side.dedup();
-            (apart(side, clients), *ms)
-        }
+        Fault::Alone { whom, clients, ms } => (apart(&[*whom], clients), *ms),
+        Fault::Split { side, clients, ms } => (apart(side, clients), *ms),
         Fault::Mute { whom, ms } => (out(*whom), *ms),
         Fault::Deaf { whom, ms } => (out(*whom).into_iter().map(|(from, to)| (to, from)).collect(), *ms),
         Fault::Bridge { middle, ms } => match server(*middle) {
             Some(middle) => {
-                let others = all.iter().filter(|machine| matches!(machine, Machine::Server(_)) && **machine != middle);
-                let others: Vec<Machine> = others.copied().collect();
-                let half = |first: usize| others.iter().skip(first).step_by(2).copied().collect::<Vec<Machine>>();
+                let others = servers.iter().copied().filter(|other| *other != middle);
+                let half = |first: usize| Vec::from_iter(others.clone().skip(first).step_by(2));
                 (between(&half(0), &half(1)), *ms)
             }
             None => (Vec::new(), *ms),
         },
-        Fault::Apart { whom, ms } => {
-            let servers: Vec<Machine> = all.iter().copied().filter(|one| matches!(one, Machine::Server(_))).collect();
-            (around(server(*whom).as_slice(), &servers), *ms)
-        }
+        Fault::Apart { whom, ms } => (around(server(*whom).as_slice(), &servers), *ms),
         Fault::Stranded { client, ms } => (around(&[Machine::Client(*client)], all), *ms),
         _ => return None,
     })
@@ -67,7 +59,6 @@ pub(super) fn cut_by(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
 

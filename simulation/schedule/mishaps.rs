@@ -64,10 +64,8 @@ impl Schedule {
         // will erase. Then cut those followers and the rolled-back server off from the leader.
         // Together they form a majority that lacks those writes.
         for place in 2..=self.servers / 2 + 1 {
-            faults.push((
-                When::At(at),
-                Fault::Kill { whom: Whom::Follower(place), kept: Kept::All, down_ms: Ms(back_ms) },
-            ));
+            let kill = Fault::Kill { whom: Whom::Follower(place), kept: Kept::All, down_ms: Ms(back_ms) };
+            faults.push((When::At(at), kill));
         }
         let side = (self.servers / 2 + 2..self.servers).map(Whom::Follower).chain([Whom::Leader]).collect();
         let ms = Ms(chance.log_uniform(3_000, 8_000));

@@ -3,6 +3,7 @@
 //!
 //! - [`faults`]: the kinds of faults.
 //! - [`draw`]: generates a schedule from a seed, with the random generator in `chance`.
+//! - `small`: draws the small seeds, which have a few kinds of dense faults.
 //! - `intensity`: draws the parameters of a single fault.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
@@ -39,6 +40,7 @@ pub mod profiles;
 pub mod shrink;
 #[cfg(madsim)]
 pub mod simulated;
+mod small;
 pub mod target;
 pub mod text;
 
@@ -59,16 +61,8 @@ pub use target::{Record, Target};
 pub enum When {
     /// This many milliseconds after the world began.
     At(u64),
-    /// After an event.
-    On {
-        /// The triggering event.
-        happening: Happening,
-        /// Which occurrence of the event triggers the fault, counting from 1 across the whole
-        /// world.
-        nth: u64,
-        /// The delay after the event.
-        delay_ms: u64,
-    },
+    /// `delay_ms` after the `nth` occurrence of an event, counting from 1 across the whole world.
+    On { happening: Happening, nth: u64, delay_ms: u64 },
 }
 
 /// A fault and its trigger.
@@ -97,6 +91,8 @@ pub struct Schedule {
     pub clients: u8,
     /// For how many simulated seconds faults are injected. After that, everything is repaired.
     pub seconds: u32,
+    /// True if the world runs only a few kinds of work, and mostly ends without lasting faults.
+    pub is_small: bool,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
     /// The shortest election timeout. The longest timeout is twice as long.

@@ -52,7 +52,7 @@ impl Schedule {
             Profile::Calm | Profile::Lies | Profile::ZooKeeper | Profile::Redis | Profile::Sets | Profile::Fleet(_) => {
                 false
             }
-            _ => Chance::new(self.seed, "has moments").percent(25),
+            _ => !self.is_small && Chance::new(self.seed, "has moments").percent(25),
         }
     }
 
@@ -73,8 +73,8 @@ impl Schedule {
                 continue;
             }
             faults.extend(moment.cause.map(|cause| cause(&mut chance, self)));
-            for _ in 0..chance.between(1, moment.strikes_max) {
-                let nth = chance.between(1, moment.occurrences);
+            for _ in 0..chance.between(1, self.occurrences(moment.strikes_max)) {
+                let nth = chance.between(1, self.occurrences(moment.occurrences));
                 let when = When::On { happening: moment.happening, nth, delay_ms: (moment.delay_ms)(&mut chance) };
                 faults.extend((moment.faults)(&mut chance, self).into_iter().map(|fault| (when, fault)));
             }

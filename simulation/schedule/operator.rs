@@ -15,13 +15,11 @@ use ringfence_consensus::AlarmKind;
 use ringfence_probes::{hit, marks};
 
 use crate::{
-    history::{Action, Answer, ClientId, Ended, History},
-    world::{World, client},
+    history::{Action, Answer, ClientId, Ended},
+    world::{World, client, member},
 };
 
-/// The deadline of each call.
 const DEADLINE: Duration = Duration::from_secs(8);
-/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The time after which the operator gives up an optional change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -30,9 +28,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
 /// The interval at which the operator reads the servers' alarms.
 const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of members.
 const MEMBERS_MAX: usize = 7;
-/// Minimum number of voters.
 const VOTERS_MIN: usize = 3;
 
 /// A handle to the operator. All clones refer to the same operator.
@@ -57,10 +53,11 @@ struct MembershipView {
 }
 
 impl MembershipView {
-    /// Returns true if a majority of `voters` has intact disks. The cluster then still has all
-    /// acknowledged writes, and can commit.
-    fn has_intact_majority(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
-        voters.difference(lost).count() > voters.len() / 2
+    /// Returns true if a majority of the voters other than `leaver` has intact disks. The cluster
+    /// then still has all acknowledged writes, and can commit.
+    fn has_intact_majority(&self, leaver: Option<u64>) -> bool {
+        let voters = || self.voters.iter().filter(|id| Some(**id) != leaver);
+        voters().filter(|id| !self.lost.contains(id)).count() > voters().count() / 2
     }
 }
 
@@ -84,12 +81,8 @@ impl Operator {
     /// while the outcome of a membership change is unknown.
     #[must_use]
     pub fn settled(&self) -> Option<(BTreeSet<u64>, usize)> {
-        let half_done = |history: &History| {
-            let newest = history.voters.iter().max_by_key(|voters| voters.index);
-            newest.is_some_and(|voters| voters.groups.len() > 1)
-        };
         let view = self.view();
-        let settled = !view.unsure && self.turn.try_lock().is_ok() && !self.world.recorder().read(half_done);
+        let settled = !view.unsure && self.turn.try_lock().is_ok() && !self.world.is_between_voters();
         settled.then(|| (view.voters.difference(&view.lost).copied().collect(), view.voters.len()))
     }
 
@@ -105,11 +98,12 @@ impl Operator {
     pub fn may_lose(&self, id: u64) -> bool {
         let Ok(_turn) = self.turn.try_lock() else { return false };
         let mut view = self.view();
-        let mut lost = view.lost.clone();
-        let new = lost.insert(id);
-        let may = new && !view.unsure && view.has_intact_majority(&view.voters, &lost);
-        if may {
-            view.lost = lost;
+        if view.unsure || !view.lost.insert(id) {
+            return false;
+        }
+        let may = view.has_intact_majority(None);
+        if !may {
+            view.lost.remove(&id);
         }
         may
     }
@@ -130,10 +124,7 @@ impl Operator {
     {
         let servers = self.world.servers();
         let node = Handle::current().get_node(self.machine).ok_or("no machine for the operator")?;
-        let done = node.spawn(async move {
-            let client = client(&servers, DEADLINE)?;
-            Ok::<_, String>(work(client).await)
-        });
+        let done = node.spawn(async move { Ok(work(client(&servers, DEADLINE)?).await) });
         done.await.map_err(|error| error.to_string())?
     }
 
@@ -147,42 +138,44 @@ impl Operator {
         Some(members)
     }
 
-    /// Makes a membership change, and records it as a call. Returns true if it succeeded.
-    async fn change<F>(&self, what: String, work: impl FnOnce(Client) -> F + Send + 'static) -> bool
+    /// Makes a call, and records it. Returns true if it succeeded.
+    async fn call<F>(&self, what: String, work: impl FnOnce(Client) -> F + Send + 'static) -> bool
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
     {
         let call = self.world.recorder().call(self.number, Action::Admin { what });
-        self.view().unsure = true;
-        let done = self.with_client(work).await;
-        let (ended, ok) = match done {
-            Ok(Ok(())) => (Ended::Ok(Answer::Done), true),
-            Ok(Err(Error::Refused { reason, .. })) => (Ended::Refused(reason), false),
-            _ => (Ended::Unknown, false),
+        let ended = match self.with_client(work).await {
+            Ok(Ok(())) => Ended::Ok(Answer::Done),
+            Ok(Err(Error::Refused { reason, .. })) => Ended::Refused(reason),
+            _ => Ended::Unknown,
         };
+        let is_done = matches!(ended, Ended::Ok(_));
         call.end(ended);
-        ok
+        is_done
     }
 
-    async fn add(&self, id: u64) -> bool {
-        let member = self.world.member(id);
+    async fn add(&self, id: u64) {
+        let member = member(id);
         let add = move |client: Client| async move {
             client.cluster().add_learner(id, &member.client_address, &member.peer_address).await.map(drop)
         };
-        self.change(format!("add {id}"), add).await
+        self.view().unsure = true;
+        self.call(format!("add {id}"), add).await;
     }
 
-    async fn promote_this(&self, id: u64) -> bool {
+    async fn promote_this(&self, id: u64) {
         let promote = move |client: Client| async move { client.cluster().promote(id, false).await.map(drop) };
-        self.change(format!("promote {id}"), promote).await
+        self.view().unsure = true;
+        self.call(format!("promote {id}"), promote).await;
     }
 
     /// Removes a server. With `force`, the removal goes ahead even if other servers are down. The
     /// cluster may then stall until those servers return.
-    async fn remove_this(&self, id: u64, force: bool) -> bool {
+    async fn remove_this(&self, id: u64, force: bool) {
         let remove = move |client: Client| async move { client.cluster().remove(id, force).await.map(drop) };
         let what = if force { format!("remove {id} by force") } else { format!("remove {id}") };
-        self.change(what, remove).await
+        self.view().unsure = true;
+        self.call(what, remove).await;
     }
 
     /// Adds `newcomer` as a voter or learner and removes `leaver`, step by step. Returns false if
@@ -194,8 +187,8 @@ impl Operator {
             if let Some(members) = self.members().await {
                 let role = |id: u64| members.members.iter().find(|member| member.id == id).map(|member| member.voter);
                 match (newcomer.map(|(id, votes)| (id, votes, role(id))), leaver.filter(|id| role(*id).is_some())) {
-                    (Some((id, _, None)), _) => drop(self.add(id).await),
-                    (Some((id, true, Some(false))), _) => drop(self.promote_this(id).await),
+                    (Some((id, _, None)), _) => self.add(id).await,
+                    (Some((id, true, Some(false))), _) => self.promote_this(id).await,
                     (_, Some(id)) => {
                         removals += 1;
                         // Force the removal if the first attempt failed. That is safe: most servers
@@ -241,10 +234,7 @@ impl Operator {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
         let learner = members.members.iter().filter(|member| !member.voter).map(|member| member.id).min();
-        match learner {
-            Some(id) => self.bring(Some((id, true)), None, false).await,
-            None => false,
-        }
+        learner.is_some() && self.bring(learner.map(|id| (id, true)), None, false).await
     }
 
     /// Removes a server, if the cluster can work without it. Returns true on success.
@@ -255,10 +245,8 @@ impl Operator {
         }
         let bears = {
             let view = self.view();
-            let mut voters = view.voters.clone();
-            let votes = voters.remove(&id);
             // A learner may leave at any time.
-            !votes || (voters.len() >= VOTERS_MIN && view.has_intact_majority(&voters, &view.lost))
+            !view.voters.contains(&id) || (view.voters.len() > VOTERS_MIN && view.has_intact_majority(Some(id)))
         };
         bears && self.bring(None, Some(id), false).await && self.shut_down(id).await
     }
@@ -267,16 +255,7 @@ impl Operator {
     pub async fn replace(&self, id: u64) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
-        if !members.members.iter().any(|member| member.id == id) {
-            return false;
-        }
-        let bears = {
-            let view = self.view();
-            let mut voters = view.voters.clone();
-            voters.remove(&id);
-            view.has_intact_majority(&voters, &view.lost)
-        };
-        if !bears {
+        if !members.members.iter().any(|member| member.id == id) || !self.view().has_intact_majority(Some(id)) {
             return false;
         }
         let newcomer = self.world.new_server();
@@ -288,18 +267,9 @@ impl Operator {
     pub async fn replace_lost(&self, id: u64) {
         self.view().replacing += 1;
         self.world.retire(id);
-        {
-            let _turn = self.turn.lock().await;
-            let newcomer = self.world.new_server();
-            self.bring(Some((newcomer, true)), Some(id), true).await;
-        }
+        let _turn = self.turn.lock().await;
+        self.bring(Some((self.world.new_server(), true)), Some(id), true).await;
         self.view().replacing -= 1;
-    }
-
-    /// Notes that a server is about to lose data (see [`Operator::may_lose`]), and will then
-    /// rejoin. The caller must call [`Operator::await_return`] afterwards.
-    pub fn expect_return(&self) {
-        self.view().replacing += 1;
     }
 
     /// Runs until the world ends, and empties the disk of each server that reports being
@@ -315,9 +285,12 @@ impl Operator {
         }
     }
 
-    /// Waits until a server that lost data participates in Raft again, or has left the cluster. If
-    /// the server refuses to start, empties its disk.
-    pub async fn await_return(&self, id: u64) {
+    /// Runs a `fault` in which a server loses data (see [`Operator::may_lose`]). Then waits until
+    /// the server participates in Raft again, or has left the cluster. If the server refuses to
+    /// start, empties its disk.
+    pub async fn await_return(&self, id: u64, fault: impl Future<Output = ()>) {
+        self.view().replacing += 1;
+        fault.await;
         while !self.world.takes_part(id) && !self.world.is_retired(id) {
             if self.world.refuses_disk(id) {
                 hit(marks::DISK_REFUSED);
@@ -342,21 +315,7 @@ impl Operator {
     }
 
     pub async fn transfer(&self, to: u64) -> bool {
-        let call = self.world.recorder().call(self.number, Action::Admin { what: format!("transfer {to}") });
-        let transfer = move |client: Client| async move { client.cluster().transfer_leader(Some(to)).await };
-        match self.with_client(transfer).await {
-            Ok(Ok(_)) => {
-                call.end(Ended::Ok(Answer::Done));
-                true
-            }
-            Ok(Err(Error::Refused { reason, .. })) => {
-                call.end(Ended::Refused(reason));
-                false
-            }
-            _ => {
-                call.end(Ended::Unknown);
-                false
-            }
-        }
+        let transfer = move |client: Client| async move { client.cluster().transfer_leader(Some(to)).await.map(drop) };
+        self.call(format!("transfer {to}"), transfer).await
     }
 }

@@ -12,7 +12,6 @@ pub enum Profile {
     #[default]
     Default,
     Calm,
-    Three,
     Five,
     /// Clocks drift by more than the allowed maximum. Only the guarantees that don't depend on
     /// clocks, such as fencing, must hold.
@@ -72,7 +71,6 @@ pub enum Pattern {
 const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
     (Profile::Calm, "calm", "no faults at all"),
-    (Profile::Three, "three", "as default, always three servers"),
     (Profile::Five, "five", "as default, always five servers"),
     (Profile::Drift, "drift", "clocks beyond the allowance, where only fencing must hold"),
     (Profile::Storm, "storm", "servers that crash all the time"),
@@ -102,16 +100,26 @@ impl Profile {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
 
-    /// Returns a seed's profile for a run without `--profile`. Of any forty consecutive seeds, one
-    /// seed goes to each special profile, and the remaining seeds use the default profile.
+    /// Returns a seed's profile for a run without `--profile`. Any forty consecutive seeds have
+    /// each profile for its share, and one of the patterns.
     #[must_use]
     pub fn of_seed(seed: u64) -> Profile {
-        // Even seeds count up from the front of the table. Odd seeds count down from 40, and any
-        // position past the table's end means the default profile. So even a few consecutive seeds
-        // get a mix of default and special profiles.
-        let (turn, is_even) = ((seed % 40 / 2) as usize, seed.is_multiple_of(2));
-        let place = if is_even { turn + 1 } else { 40 - turn };
-        TABLE.get(place).map_or(Profile::Default, |(profile, ..)| *profile)
+        let mut turns = Self::all().flat_map(|profile| std::iter::repeat_n(profile, profile.share()));
+        let patterns = Vec::from_iter(Self::all().filter(|profile| matches!(profile, Profile::Fleet(_))));
+        // The stride gives even a few consecutive seeds a mix of profiles.
+        turns.nth((seed % 40 * 17 % 40) as usize).unwrap_or(patterns[(seed / 40 % patterns.len() as u64) as usize])
+    }
+
+    fn share(self) -> usize {
+        match self {
+            Profile::Default => 9,
+            Profile::ZooKeeper => 5,
+            Profile::Calm | Profile::Redis => 4,
+            Profile::Moments => 3,
+            Profile::Sets | Profile::Storm | Profile::Network => 2,
+            Profile::Fleet(_) => 0,
+            _ => 1,
+        }
     }
 
     fn row(self) -> Option<&'static (Profile, &'static str, &'static str)> {
@@ -132,11 +140,7 @@ impl Profile {
 
     /// The fixed number of servers, if the profile sets one.
     pub(super) fn servers(self) -> Option<u8> {
-        match self {
-            Profile::Three => Some(3),
-            Profile::Five => Some(5),
-            _ => None,
-        }
+        (self == Profile::Five).then_some(5)
     }
 
     /// Returns true if logs are in real directories, where the simulation injects no disk faults.
@@ -163,16 +167,7 @@ impl Profile {
             Profile::Disk => family == Family::Disk,
             Profile::Members => family == Family::Members,
             Profile::Mishaps => family == Family::Mishaps,
-            Profile::Default
-            | Profile::Lies
-            | Profile::Calm
-            | Profile::Three
-            | Profile::Five
-            | Profile::Moments
-            | Profile::ZooKeeper
-            | Profile::Redis
-            | Profile::Sets
-            | Profile::Fleet(_) => false,
+            _ => false,
         }
     }
 }

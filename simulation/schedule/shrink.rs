@@ -5,7 +5,7 @@
 //! at half of the list and shrink to single faults. The search ends when a round brings no
 //! improvement. Every candidate is run, so the result is known to fail.
 
-use super::{Schedule, Timed};
+use super::Schedule;
 
 /// The state of a search. `fails` runs a candidate schedule, and returns true if the candidate
 /// fails in the same way as the original.
@@ -74,9 +74,8 @@ impl<'a> Shrink<'a> {
             let mut from = 0;
             let mut fewer = false;
             while from < self.best.faults.len() {
-                let left =
-                    |(place, timed): (usize, &Timed)| (!(from..from + length).contains(&place)).then(|| timed.clone());
-                let faults = self.best.faults.iter().enumerate().filter_map(left).collect();
+                let mut faults = self.best.faults.clone();
+                faults.drain(from..faults.len().min(from + length));
                 // Don't advance after a removal: the following faults have moved to this position.
                 if self.attempt(Schedule { faults, ..self.best.clone() }) {
                     fewer = true;

@@ -1,6 +1,6 @@
 //! The `Target` implementation that injects faults into a simulated world.
 
-use std::{collections::BTreeSet, future::Future, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_raft::MemoryDisk;
@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tracing::info;
 
 use super::{
-    Family, Fault, Happening, Kept, Ms, Of, Timed,
+    Fault, Happening, Kept, Ms, Of, Timed,
     injection::Injection,
     links::Link,
     operator::Operator,
@@ -36,27 +36,10 @@ impl SimulatedTarget {
         &self.operator
     }
 
-    /// Disturbs the connections between a server and its clients for a while.
-    async fn disturb(
-        injection: &Injection<Self>,
-        id: Server,
-        (trouble, permille): (Trouble, u32),
-        ms: Ms,
-        record: Record,
-    ) {
-        let world = &injection.target.world;
-        let disturbance = world.disturb(id, trouble, permille);
-        injection.sleep(ms).await;
-        record.affected(world.calm(&disturbance));
-    }
-
     /// Corrupts a record of a server's log while the server is down. The server is then restarted,
     /// and may refuse to start. Eventually a new server replaces it.
     async fn rot(injection: &Injection<Self>, id: Server, back: u64, (down, wait): (Ms, Ms), record: Record) {
         let Self { world, operator } = &*injection.target;
-        if !world.is_up(id) || !operator.may_retire(id) {
-            return record.effective(false);
-        }
         world.kill(id, Kept::All);
         let index = world.recorder().read(|history| {
             let log = history.logs.iter().rev().find(|log| log.server == id)?;
@@ -64,8 +47,7 @@ impl SimulatedTarget {
             Some(log.entries.keys().next_back()?.saturating_sub(back).max(first))
         });
         record.effective(index.is_some_and(|index| world.rot(id, index)));
-        injection.sleep(down).await;
-        injection.boot(id).await;
+        injection.boot_after(id, down).await;
         injection.sleep(wait).await;
         info!(server = id, failure = world.failure(id), "a record of its log had rotted");
         operator.replace_lost(id).await;
@@ -83,48 +65,60 @@ impl SimulatedTarget {
         let follower = world.servers().into_iter().find(|other| *other != id && Some(*other) != world.leader());
         let Some(follower) = follower.filter(|_| goes_on()) else { return };
         world.kill(follower, Kept::All);
-        injection.sleep(down).await;
-        injection.boot(follower).await;
+        injection.boot_after(follower, down).await;
         let Some(leader) = world.leader().filter(|_| goes_on()) else { return };
         world.kill(leader, Kept::Nothing);
         world.return_disk(id, &former, Setup::FormerDisk);
         injection.boot(id).await;
         injection.sleep(stays).await;
-        world.reset(id);
+        world.reset(id, Setup::Member);
         injection.boot(id).await;
         injection.boot(leader).await;
     }
 
-    /// Injects a fault of the family [`Family::Mishaps`]. The operator then repairs the damage.
+    async fn twin(injection: &Injection<Self>, id: Server, stays: Ms) {
+        let world = &injection.target.world;
+        if world.found_twin(id, || injection.over()).await {
+            world.reconfigure(id, Setup::Twin { serves_clients: false });
+            injection.boot(id).await;
+            injection.sleep(stays).await;
+        }
+        world.reset(id, Setup::Member);
+        injection.boot(id).await;
+    }
+
+    /// Injects a fault that costs a server its data, if the cluster can bear that. The operator
+    /// then repairs the damage.
     async fn mishap(injection: &Injection<Self>, fault: Fault, id: Server, record: Record) {
         let Self { world, operator } = &*injection.target;
         match fault {
             Fault::OnlySnapshots { down_ms, .. } | Fault::OnlyLog { down_ms, .. } if operator.may_lose(id) => {
                 record.effective(true);
-                operator.expect_return();
                 let keeps_log = matches!(fault, Fault::OnlyLog { .. });
                 world.damage_disk(id, if keeps_log { MemoryDisk::lose_snapshots } else { MemoryDisk::lose_log });
+                operator.await_return(id, injection.boot_after(id, down_ms)).await;
+            }
+            Fault::EmptyDisk { down_ms, .. } if world.plan().real_disks.is_none() && operator.may_lose(id) => {
+                record.effective(true);
+                world.lose_disk(id);
+                operator.await_return(id, injection.boot_after(id, down_ms)).await;
+            }
+            Fault::LostDisk { down_ms, .. } if operator.may_retire(id) => {
+                record.effective(true);
+                world.retire(id);
                 injection.sleep(down_ms).await;
-                injection.boot(id).await;
-                operator.await_return(id).await;
+                operator.replace_lost(id).await;
+            }
+            Fault::Rot { back, down_ms, ms, .. } if world.is_up(id) && operator.may_retire(id) => {
+                Self::rot(injection, id, back, (down_ms, ms), record).await;
             }
             Fault::Twin { ms, .. } if world.all_know_instance() && operator.may_lose(id) => {
                 record.effective(true);
-                operator.expect_return();
-                if world.found_twin(id, || injection.over()).await {
-                    world.reconfigure(id, Setup::Twin { serves_clients: false });
-                    injection.boot(id).await;
-                    injection.sleep(ms).await;
-                }
-                world.reset(id);
-                injection.boot(id).await;
-                operator.await_return(id).await;
+                operator.await_return(id, Self::twin(injection, id, ms)).await;
             }
             Fault::FormerDisk { down_ms, ms, .. } if world.takes_part(id) && operator.may_lose(id) => {
                 record.effective(true);
-                operator.expect_return();
-                Self::former_disk(injection, id, (down_ms, ms)).await;
-                operator.await_return(id).await;
+                operator.await_return(id, Self::former_disk(injection, id, (down_ms, ms))).await;
             }
             Fault::RolledBack { back_ms, .. } => {
                 let Some(copy) = world.disk(id).map(|disk| disk.copy()) else { return record.effective(false) };
@@ -284,77 +278,49 @@ impl Target for SimulatedTarget {
         self.operator.transfer(to).await
     }
 
-    fn special(
-        injection: &Injection<Self>,
-        fault: &Fault,
-        server: Option<Server>,
-        record: Record,
-    ) -> impl Future<Output = ()> + Send {
+    async fn special(injection: &Injection<Self>, fault: &Fault, server: Option<Server>, record: Record) {
         let Self { world, operator } = &*injection.target;
-        let fault = fault.clone();
-        async move {
-            match (fault, server) {
-                (Fault::Broken { permille, ms, .. }, Some(id)) => {
-                    Self::disturb(injection, id, (Trouble::Breaks, permille), ms, record).await;
-                }
-                (Fault::Torn { permille, ms, .. }, Some(id)) => {
-                    Self::disturb(injection, id, (Trouble::Tears, permille), ms, record).await;
-                }
-                (Fault::Stalled { permille, by_ms, ms, .. }, Some(id)) => {
-                    let trouble = Trouble::Stalls(Duration::from_millis(by_ms.0));
-                    Self::disturb(injection, id, (trouble, permille), ms, record).await;
-                }
-                (Fault::SlowConfirm { by_ms, ms, .. }, Some(id)) => {
-                    record.effective(world.is_up(id));
-                    world.confirm_time(id, Duration::from_millis(by_ms.0));
-                    injection.sleep(ms).await;
-                    world.confirm_time(id, Duration::ZERO);
-                }
-                (Fault::FullState { room, ms }, _) => {
-                    record.effective(true);
-                    world.bound_state(Some(room.into()));
-                    injection.sleep(ms).await;
-                    world.bound_state(None);
-                }
-                (Fault::Clock { node, ppm }, _) => {
-                    world.drift(node, ppm);
-                    record.effective(ppm != 0);
-                }
-                (Fault::Grow { learns_ms }, _) => {
-                    record.effective(operator.grow(Some(Duration::from_millis(learns_ms.0))).await);
-                }
-                (Fault::Add {}, _) => record.effective(operator.grow(None).await),
-                (Fault::Promote {}, _) => record.effective(operator.promote().await),
-                (Fault::LostDisk { down_ms, .. }, Some(id)) => {
-                    let lost = operator.may_retire(id);
-                    record.effective(lost);
-                    if lost {
-                        world.retire(id);
-                        injection.sleep(down_ms).await;
-                        operator.replace_lost(id).await;
-                    }
-                }
-                (Fault::EmptyDisk { down_ms, .. }, Some(id)) => {
-                    let lost = world.plan().real_disks.is_none() && operator.may_lose(id);
-                    record.effective(lost);
-                    if lost {
-                        operator.expect_return();
-                        world.lose_disk(id);
-                        injection.sleep(down_ms).await;
-                        injection.boot(id).await;
-                        operator.await_return(id).await;
-                    }
-                }
-                (Fault::Rot { back, down_ms, ms, .. }, Some(id)) => {
-                    Self::rot(injection, id, back, (down_ms, ms), record).await;
-                }
-                (fault, Some(id)) if fault.family() == Family::Mishaps => {
-                    Self::mishap(injection, fault, id, record).await
-                }
-                (Fault::Remove { .. }, Some(id)) => record.effective(operator.remove(id).await),
-                (Fault::Replace { .. }, Some(id)) => record.effective(operator.replace(id).await),
-                _ => record.effective(false),
+        match (fault.clone(), server) {
+            (
+                Fault::Broken { permille, ms, .. }
+                | Fault::Torn { permille, ms, .. }
+                | Fault::Stalled { permille, ms, .. },
+                Some(id),
+            ) => {
+                let trouble = match fault {
+                    Fault::Stalled { by_ms, .. } => Trouble::Stalls(Duration::from_millis(by_ms.0)),
+                    Fault::Torn { .. } => Trouble::Tears,
+                    _ => Trouble::Breaks,
+                };
+                let disturbance = world.disturb(id, trouble, permille);
+                injection.sleep(ms).await;
+                record.affected(world.calm(&disturbance));
             }
+            (Fault::SlowConfirm { by_ms, ms, .. }, Some(id)) => {
+                record.effective(world.is_up(id));
+                world.confirm_time(id, Duration::from_millis(by_ms.0));
+                injection.sleep(ms).await;
+                world.confirm_time(id, Duration::ZERO);
+            }
+            (Fault::FullState { room, ms }, _) => {
+                record.effective(true);
+                world.bound_state(Some(room.into()));
+                injection.sleep(ms).await;
+                world.bound_state(None);
+            }
+            (Fault::Clock { node, ppm }, _) => {
+                world.drift(node, ppm);
+                record.effective(ppm != 0);
+            }
+            (Fault::Grow { learns_ms }, _) => {
+                record.effective(operator.grow(Some(Duration::from_millis(learns_ms.0))).await);
+            }
+            (Fault::Add {}, _) => record.effective(operator.grow(None).await),
+            (Fault::Promote {}, _) => record.effective(operator.promote().await),
+            (Fault::Remove { .. }, Some(id)) => record.effective(operator.remove(id).await),
+            (Fault::Replace { .. }, Some(id)) => record.effective(operator.replace(id).await),
+            (fault, Some(id)) => Self::mishap(injection, fault, id, record).await,
+            _ => record.effective(false),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The interface through which faults strike a simulated world or real processes.
 
-use std::{collections::BTreeSet, future::Future, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::sync::mpsc;
 

@@ -7,7 +7,8 @@ use super::{shrink::Shrink, *};
 const SEEDS: u64 = 400;
 
 fn drawn() -> impl Iterator<Item = Schedule> {
-    Profile::all().flat_map(|profile| (1..=SEEDS).map(move |seed| Schedule::draw(seed, profile, 60)))
+    let both = |seed, profile| [Some(60), None].map(|seconds| Schedule::of_seed(seed, Some(profile), seconds));
+    Profile::all().flat_map(move |profile| (1..=SEEDS).flat_map(move |seed| both(seed, profile)))
 }
 
 #[test]
@@ -43,10 +44,12 @@ fn every_kind_of_fault_and_every_happening_is_drawn() {
 }
 
 #[test]
-fn forty_consecutive_seeds_have_every_profile() {
+fn consecutive_seeds_have_every_profile_and_most_are_small() {
     for first in [1, 7_310_027] {
-        let drawn: BTreeSet<Profile> = (first..first + 40).map(Profile::of_seed).collect();
+        let drawn: BTreeSet<Profile> = (first..first + 280).map(Profile::of_seed).collect();
         assert_eq!(drawn, Profile::all().collect());
+        let small = (first..first + 280).filter(|seed| Schedule::of_seed(*seed, None, None).is_small).count();
+        assert!((260..275).contains(&small), "{small}");
     }
 }
 

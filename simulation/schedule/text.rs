@@ -143,6 +143,7 @@ impl Schedule {
             "level" => self.level = number(value)?,
             "clients" => self.clients = number(value)?,
             "seconds" => self.seconds = number(value)?,
+            "small" => self.is_small = number::<u8>(value)? != 0,
             "heartbeat_ms" => self.heartbeat_ms = number(value)?,
             "election_ms" => self.election_ms = number(value)?,
             "snapshot_entries" => self.snapshot_entries = number(value)?,
@@ -158,13 +159,14 @@ impl Schedule {
     }
 
     /// The settings that are numbers, with their names.
-    fn numbers(&self) -> [(&'static str, u64); 14] {
+    fn numbers(&self) -> [(&'static str, u64); 15] {
         [
             ("seed", self.seed),
             ("servers", self.servers.into()),
             ("level", self.level.into()),
             ("clients", self.clients.into()),
             ("seconds", self.seconds.into()),
+            ("small", self.is_small.into()),
             ("heartbeat_ms", self.heartbeat_ms),
             ("election_ms", self.election_ms),
             ("snapshot_entries", self.snapshot_entries),

@@ -7,11 +7,17 @@ mod real;
 mod simulated;
 
 #[cfg(not(madsim))]
-pub use real::{JoinHandle, Processes, Testbed};
+pub use real::*;
 #[cfg(madsim)]
-pub use simulated::{JoinHandle, Testbed};
+pub use simulated::*;
 
-#[cfg(not(madsim))]
-pub(crate) use real::{abandon, forgettable, marked, record_last_renewal};
-#[cfg(madsim)]
-pub(crate) use simulated::{abandon, forgettable, marked, record_last_renewal};
+impl Testbed {
+    /// Runs `work` on a client's machine, and waits for it. A panic becomes an error.
+    pub async fn on_client<F, T>(&self, machine: u32, work: F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, String>> + Send + 'static,
+        T: Send + 'static,
+    {
+        self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
+    }
+}

@@ -1,6 +1,6 @@
 //! The testbed for real processes. The workload can observe them only from outside.
 
-use std::{fmt, future::Future, ops::Deref, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use ringfence_client::{Client, Lock, Session};
 use ringfence_probes::hooks::Happening;
@@ -71,9 +71,6 @@ impl Testbed {
 
     /// Creates a client that knows these servers. Create and use the client only in a task that
     /// runs on a client machine.
-    ///
-    /// # Errors
-    /// The client can't be built.
     pub fn client(&self, servers: &[Server], deadline: Duration) -> Result<Client, String> {
         let endpoints = servers.iter().map(|server| self.processes.endpoint(*server));
         Client::builder(endpoints).deadline(deadline).build().map_err(|error| error.to_string())
@@ -91,18 +88,6 @@ impl Testbed {
     {
         let Some(handle) = self.processes.machine(machine) else { panic!("there is no client machine {machine}") };
         handle.spawn(work)
-    }
-
-    /// Runs `work` on a client's machine, and waits for it.
-    ///
-    /// # Errors
-    /// If `work` failed or panicked.
-    pub async fn on_client<F, T>(&self, machine: ClientId, work: F) -> Result<T, String>
-    where
-        F: Future<Output = Result<T, String>> + Send + 'static,
-        T: Send + 'static,
-    {
-        self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 }
 

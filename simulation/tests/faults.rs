@@ -9,7 +9,7 @@ use ringfence_probes::seeded;
 use ringfence_simulation::{
     history::{History, Recorder},
     trace::{To, Trace},
-    world::{Kept, Machine, MessageFaults, Odds, Plan, World},
+    world::{Kept, Machine, MessageFaults, Odds, Plan, World, client, member},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -39,9 +39,8 @@ where
 fn writers(world: &World) {
     for machine in world.clients() {
         let servers = world.servers();
-        let client = world.clone();
         world.spawn_on_client(machine, async move {
-            let client = client.client(&servers, 3 * SECOND).expect("a client");
+            let client = client(&servers, 3 * SECOND).expect("a client");
             let mut number = 0u64;
             loop {
                 number += 1;
@@ -135,10 +134,10 @@ fn a_server_whose_disk_fails_is_down_and_a_new_one_takes_its_place() {
         assert!(!world.is_up(full), "a full disk ends it");
         world.disk(full).expect("a disk").set_full(false);
         assert!(world.boot(full) && world.new_server() == 4);
-        let member = world.member(4);
-        let (client, servers) = (world.clone(), world.servers());
+        let member = member(4);
+        let servers = world.servers();
         let added = world.on_client(1, async move {
-            let cluster = client.client(&servers, 20 * SECOND)?.cluster();
+            let cluster = client(&servers, 20 * SECOND)?.cluster();
             let added = cluster.add_learner(member.id, &member.client_address, &member.peer_address).await;
             added.map_err(|error| error.to_string())
         });

@@ -32,6 +32,8 @@ fn quiet(seed: u64, weights: &Weights, seconds: u64) -> History {
 
 fn everything() -> Weights {
     Weights {
+        is_small: false,
+        has_favourite: false,
         calls_per_second: 60.0,
         lockers: 8,
         locks: vec![Sharing::Exclusive, Sharing::Readers(0.6), Sharing::Permits(2)],
@@ -62,6 +64,9 @@ fn everything() -> Weights {
             contenders: 2,
             lookers: 2,
             resenders: 2,
+            stragglers: 1,
+            holders: 2,
+            rereaders: 1,
         },
     }
 }

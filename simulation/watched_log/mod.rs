@@ -12,7 +12,7 @@ use ringfence_client::{Event, EventKind};
 
 use crate::{
     checkers::Broken,
-    history::{Action, Answer, Call, Ended, Entry, History, Mode, Time, Told, Version},
+    history::{Action, Answer, Call, Ended, Entry, History, Mode, Time, Told, Version, text},
 };
 
 /// The revision of a new cluster. No change creates it, so no watch reports it.
@@ -33,7 +33,6 @@ impl Change {
     #[must_use]
     pub fn of(event: &Event) -> Self {
         let kv = &event.kv;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let put = event.kind == EventKind::Put;
         Self {
             version: Version { revision: kv.mod_revision, key: text(&kv.key), value: put.then(|| text(&kv.value)) },
@@ -77,6 +76,7 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
 }
 
 /// Evidence from the clients' calls about why sessions and claims ended.
+#[derive(Default)]
 struct CallEvidence {
     /// Sessions that a client may have closed, each with the start time of the closing call.
     closed: BTreeMap<u64, Time>,
@@ -89,7 +89,7 @@ struct CallEvidence {
 
 impl CallEvidence {
     fn of(calls: &[Call]) -> Self {
-        let mut known = Self { closed: BTreeMap::new(), released: BTreeMap::new(), held: BTreeSet::new() };
+        let mut known = Self::default();
         let first = |times: &mut BTreeMap<u64, Time>, of: u64, start: Time| {
             times.entry(of).and_modify(|first| *first = start.min(*first)).or_insert(start);
         };
@@ -107,21 +107,12 @@ impl CallEvidence {
         }
         known
     }
-
-    /// Returns true if a client may have closed the session by the time `at`.
-    fn closed_by(&self, session: u64, at: Time) -> bool {
-        self.closed.get(&session).is_some_and(|start| *start <= at)
-    }
-
-    /// Returns true if a client may have released the claim by the time `at`.
-    fn released_by(&self, token: u64, at: Time) -> bool {
-        self.released.get(&token).is_some_and(|start| *start <= at)
-    }
 }
 
 impl Queues {
     /// Builds the entry for these changes, which a watcher received at this time.
     fn entry(&mut self, at: Time, changes: &[Change], known: &CallEvidence) -> Entry {
+        let began = |calls: &BTreeMap<u64, Time>, of: u64| calls.get(&of).is_some_and(|start| *start <= at);
         let mut entry = Entry::default();
         let mut touched = BTreeSet::new();
         let mut expired = BTreeSet::new();
@@ -144,12 +135,12 @@ impl Queues {
                 Some(_) => {}
                 None => {
                     let Some((name, token)) = self.keys.remove(&version.key) else {
-                        expired.extend(session_of(&version.key).filter(|session| !known.closed_by(*session, at)));
+                        expired.extend(session_of(&version.key).filter(|session| !began(&known.closed, *session)));
                         continue;
                     };
                     let claim = self.by_name.get_mut(&name).and_then(|queue| queue.remove(&token));
                     let Some(claim) = claim else { continue };
-                    let given_back = known.released_by(token, at) || known.closed_by(claim.session, at);
+                    let given_back = began(&known.released, token) || began(&known.closed, claim.session);
                     expired.extend((known.held.contains(&token) && !given_back).then_some(claim.session));
                     entry.ended.push((name.clone(), claim.session, token));
                     touched.insert(name);
@@ -207,27 +198,23 @@ fn session_of(key: &str) -> Option<u64> {
 #[must_use]
 pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     let known = CallEvidence::of(&[]);
-    let mut asked: Vec<(u64, &Call)> = calls
-        .iter()
-        .filter_map(|call| match &call.ended {
-            Ended::Ok(Answer::Queue { revision, .. }) => Some((*revision, call)),
-            _ => None,
-        })
-        .collect();
-    asked.sort_by_key(|(revision, _)| *revision);
+    let asked = calls.iter().filter_map(|call| match (&call.action, &call.ended) {
+        (Action::Describe { lock }, Ended::Ok(Answer::Queue { owners, waiters, revision })) => {
+            Some((*revision, call, lock, (owners, waiters)))
+        }
+        _ => None,
+    });
+    let mut asked: Vec<_> = asked.collect();
+    asked.sort_by_key(|(revision, ..)| *revision);
     let mut told = told.iter().peekable();
     let mut queues = Queues::default();
     let mut wrong = Vec::new();
-    for (at, call) in asked {
+    for (at, call, lock, shown) in asked {
         while let Some((_, (then, changes))) = told.next_if(|(revision, _)| **revision <= at) {
             queues.entry(*then, changes, &known);
         }
-        let (Action::Describe { lock }, Ended::Ok(Answer::Queue { owners, waiters, .. })) = (&call.action, &call.ended)
-        else {
-            continue;
-        };
         let there = queues.describe(lock);
-        if (owners, waiters) != (&there.0, &there.1) {
+        if shown != (&there.0, &there.1) {
             let what = format!("{lock} at revision {at}: owners and waiters were {there:?}: {call:?}");
             wrong.push(Broken { checker: "described", at: call.end, what });
         }

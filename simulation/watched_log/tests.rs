@@ -129,8 +129,7 @@ fn puts(start: Time, end: Time, value: &str, revision: u64) -> Call {
 }
 
 fn takes(start: Time, end: Time, session: u64, token: u64) -> Call {
-    let (lock, suffix) = ("l/0".into(), String::new());
-    let action = Action::Acquire { lock, mode: Mode::Exclusive, session, suffix, only_if_free: false };
+    let action = Action::acquire("l/0", Mode::Exclusive, session);
     Call { client: 1, start, end, action, ended: Ended::Ok(Answer::Token { token }) }
 }
 

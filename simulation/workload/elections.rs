@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use rand::RngExt;
 use ringfence_client::{LeaderLatch, LeaderView};
+use tokio::time::Instant;
 
 use super::{
     ended,
     locks::{fenced_put, write_register},
     worker::Worker,
 };
-use crate::history::{Action, Answer, Ended, Mode, Observed, Time};
+use crate::history::{Action, Answer, Ended, Mode, Observed, Time, text};
 
 /// Returns the name of the election with this number, from 0.
 pub(super) fn name(number: usize) -> String {
@@ -21,8 +22,7 @@ pub(super) fn name(number: usize) -> String {
 /// A worker that campaigns in one election after another.
 pub(super) async fn candidate(mut worker: Worker) {
     while !worker.stopped() {
-        let number = worker.common.weights.elections as usize;
-        let election = name(worker.below(number));
+        let election = name(worker.below(worker.common.weights.elections as usize));
         stand(&mut worker, &election).await;
         worker.pause().await;
     }
@@ -30,7 +30,7 @@ pub(super) async fn candidate(mut worker: Worker) {
 
 /// Campaigns in an election for a while, and leads whenever the worker wins.
 async fn stand(worker: &mut Worker, election: &str) {
-    let until = tokio::time::Instant::now() + worker.time(500.0, 20_000.0);
+    let until = Instant::now() + worker.time(500.0, 20_000.0);
     // The earliest time at which the claim for the next leadership may have been made. The exact
     // time is unknown, because a latch campaigns again by itself.
     let mut since = worker.recorder().now();
@@ -38,7 +38,7 @@ async fn stand(worker: &mut Worker, election: &str) {
     let ttl = worker.ttl();
     let latch = worker.client().latch(election).value(value).ttl(ttl).start();
     loop {
-        let left = until.saturating_duration_since(tokio::time::Instant::now());
+        let left = until.saturating_duration_since(Instant::now());
         let waited = tokio::time::timeout(left, latch.wait_for_leadership());
         let Some(Ok(Ok(token))) = worker.stop().or(waited).await else {
             stood(worker, election, 0, since, Ended::Unknown);
@@ -61,14 +61,8 @@ pub(super) fn stood(worker: &Worker, election: &str, session: u64, since: Time, 
 }
 
 /// Leads for a while. Returns true if the worker still leads at the end.
-async fn lead(
-    worker: &mut Worker,
-    latch: &LeaderLatch,
-    election: &str,
-    token: u64,
-    until: tokio::time::Instant,
-) -> bool {
-    while tokio::time::Instant::now() < until && !worker.stopped() {
+async fn lead(worker: &mut Worker, latch: &LeaderLatch, election: &str, token: u64, until: Instant) -> bool {
+    while Instant::now() < until && !worker.stopped() {
         worker.rest(5.0, 1_000.0).await;
         if !believe(worker, latch, election, token) {
             return false;
@@ -96,23 +90,17 @@ async fn proclaim(worker: &Worker, latch: &LeaderLatch, election: &str, token: u
 
 async fn resign(worker: &mut Worker, latch: LeaderLatch, election: &str, session: u64, token: u64) {
     let action = Action::Release { lock: election.to_owned(), session, token };
-    match worker.chance(0.2) {
-        true => {
-            // A dropped latch resigns in the background, so the call's outcome is unknown.
-            drop(worker.recorder().call(worker.me(), action));
-            drop(latch);
-        }
-        false => {
-            let failed = |_: &_| Ended::Unknown;
-            worker.call(action, latch.close(), |()| Answer::Done, failed).await.ok();
-        }
+    if worker.chance(0.2) {
+        // A dropped latch resigns in the background, so the call's outcome is unknown.
+        drop(worker.begin(action));
+    } else {
+        worker.call(action, latch.close(), |()| Answer::Done, |_| Ended::Unknown).await.ok();
     }
 }
 
 pub(super) async fn observer(mut worker: Worker) {
     while !worker.stopped() {
-        let number = worker.common.weights.elections as usize;
-        let election = name(worker.below(number));
+        let election = name(worker.below(worker.common.weights.elections as usize));
         let mut observer = worker.client().election(&election).observe();
         let time = worker.time(500.0, 30_000.0);
         let number = worker.rng.random();
@@ -126,17 +114,11 @@ pub(super) async fn observer(mut worker: Worker) {
     }
 }
 
-/// Records the view that an observer received.
 pub(super) fn observed(worker: &Worker, observer: u64, election: &str, view: &LeaderView) {
     worker.saw(view.revision);
-    let recorder = worker.recorder();
-    recorder.observed(Observed {
-        client: worker.me(),
-        observer,
-        at: recorder.now(),
-        election: election.to_owned(),
-        leader: view.leader.as_ref().map(|leader| leader.token),
-        value: view.leader.as_ref().map(|leader| String::from_utf8_lossy(&leader.value).into()).unwrap_or_default(),
-        revision: view.revision,
-    });
+    let (client, at, election) = (worker.me(), worker.recorder().now(), election.to_owned());
+    let (leader, value) =
+        view.leader.as_ref().map(|leader| (Some(leader.token), text(&leader.value))).unwrap_or_default();
+    let observed = Observed { client, observer, at, election, leader, value, revision: view.revision };
+    worker.recorder().add(|history| history.observed.push(observed));
 }

@@ -43,7 +43,6 @@ pub fn pursued(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Classifies the error of a read.
 #[must_use]
 pub fn read(error: &Error) -> Ended {
     match error {

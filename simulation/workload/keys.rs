@@ -1,27 +1,23 @@
 //! Workers that write keys with puts, swaps, deletions and transactions, inside or outside a
 //! session, and a worker that compacts the keys' history.
 
-use ringfence_client::{Compare, Error, Kv, Op, PutOptions, PutResult, Session, Txn};
+use ringfence_client::{
+    Client, Compare, Error, GetOptions, KeyValue, Kv, Op, PutOptions, PutResult, RangeResult, Session, Txn,
+};
 
 use super::{
     draw, ended,
     worker::{Attempts, Worker},
 };
 use crate::{
-    history::{Action, Answer, text},
+    history::{Action, Answer, Read, Seen, text},
     testbed,
 };
-
-/// Returns the name of one of the keys that all writers share.
-pub(super) fn key(number: u64) -> String {
-    format!("k/{number}")
-}
 
 impl Worker {
     /// Draws one of the shared keys, favouring the first ones.
     pub(super) fn key(&mut self) -> String {
-        let keys = self.common.weights.keys;
-        key(draw::count(&mut self.rng, 1, keys))
+        format!("k/{}", draw::count(&mut self.rng, 1, self.common.weights.keys))
     }
 }
 
@@ -38,11 +34,12 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
                 continue;
             }
         }
-        let kv = match &session {
-            Some(session) => session.kv(),
-            None => worker.client().kv(),
-        };
+        let kv = session.as_ref().map_or_else(|| worker.client().kv(), Session::kv);
         known = write(&mut worker, &kv, session.as_ref().map_or(0, Session::id), known).await;
+        if let Some((key, _)) = known.clone().filter(|_| worker.chance(0.2)) {
+            let client = worker.any_client();
+            read_key(&worker, &client, Some(key), Read::Linearizable).await;
+        }
         worker.pause().await;
         if worker.chance(0.01)
             && let Some(session) = session.take()
@@ -66,10 +63,7 @@ async fn write(
     let key = worker.key();
     let value = worker.value();
     match worker.below(11) {
-        0..4 => {
-            let done = put(worker, kv, session, &key, &value).await;
-            done.is_ok().then_some((key, Some(value)))
-        }
+        0..4 => put(worker, kv, session, &key, &value).await.is_ok().then_some((key, Some(value))),
         4..7 => {
             // Usually expect the last known value, so that the swap can succeed.
             let (key, expected) = known.unwrap_or((key, None));
@@ -79,10 +73,7 @@ async fn write(
             put_all(worker, kv).await;
             None
         }
-        9 => {
-            let done = delete(worker, kv, &key).await;
-            done.is_ok().then_some((key, None))
-        }
+        9 => delete(worker, kv, &key).await.then_some((key, None)),
         _ => {
             put_next(worker, kv, value).await;
             None
@@ -139,18 +130,15 @@ async fn put_all(worker: &mut Worker, kv: &Kv) {
     }
     let txn = pairs.iter().fold(Txn::new(), |txn, (key, value)| txn.then(Op::put(key, value)));
     let answer = |done: &ringfence_client::TxnResult| Answer::Wrote { revision: done.revision };
-    let done = worker.call(Action::PutAll { pairs }, kv.txn(txn), answer, ended::write).await;
-    drop(done);
+    worker.call(Action::PutAll { pairs }, kv.txn(txn), answer, ended::write).await.ok();
 }
 
-async fn delete(worker: &Worker, kv: &Kv, key: &str) -> Result<(), Error> {
+async fn delete(worker: &Worker, kv: &Kv, key: &str) -> bool {
     let answer = |done: &ringfence_client::DeleteResult| match done.deleted {
         0 => Answer::Unchanged { revision: done.revision },
         _ => Answer::Wrote { revision: done.revision },
     };
-    let action = Action::Delete { key: key.to_owned() };
-    worker.call(action, kv.delete(key), answer, ended::write).await?;
-    Ok(())
+    worker.call(Action::Delete { key: key.to_owned() }, kv.delete(key), answer, ended::write).await.is_ok()
 }
 
 /// Converts the result of a transaction with a comparison.
@@ -173,14 +161,31 @@ pub(super) async fn compactor(mut worker: Worker) {
         }
         let kv = worker.client().kv();
         let attempts = Attempts::new(0);
-        let done = worker
-            .call(
-                Action::Compact { revision },
-                kv.compact(revision),
-                |_| Answer::Wrote { revision },
-                |error| ended::repeated(error, attempts.all_answered()),
-            )
-            .await;
-        drop(done);
+        let failed = |error: &_| ended::repeated(error, attempts.all_answered());
+        let answer = |_: &_| Answer::Wrote { revision };
+        worker.call(Action::Compact { revision }, kv.compact(revision), answer, failed).await.ok();
     }
+}
+
+/// Reads this key, or all keys if it is `None`.
+pub(super) async fn read_key(worker: &Worker, client: &Client, key: Option<String>, how: Read) {
+    let (action, options) = match key {
+        None => (Action::List { prefix: "k/".to_owned(), read: how }, GetOptions::prefix("k/")),
+        Some(key) => (Action::Get { key: key.clone(), read: how }, GetOptions::key(&key)),
+    };
+    let options = match how {
+        Read::Linearizable => options,
+        Read::Stale { min_revision } => options.min_revision(min_revision),
+    };
+    worker.call(action, client.kv().get_with(options), |read| answered(read, read.revision), ended::read).await.ok();
+}
+
+/// Converts a read's result to the answer for this revision.
+pub(super) fn answered(read: &RangeResult, revision: u64) -> Answer {
+    Answer::Read { found: read.kvs.iter().map(seen).collect(), revision }
+}
+
+/// Converts a key and its value to the form that the history records.
+pub(super) fn seen(kv: &KeyValue) -> Seen {
+    Seen::new(&kv.key, &kv.value, kv.mod_revision)
 }

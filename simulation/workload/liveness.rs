@@ -1,7 +1,7 @@
 //! Checks that every kind of operation works after the faults, for new clients at every running
 //! server.
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
 use ringfence_client::{Client, Compare, Error, GetOptions, Op, SessionOptions, Txn, WatchItem, WatchOptions};
 
@@ -76,11 +76,8 @@ impl Trials {
         let from = self.testbed.recorder().now();
         let mut last = "no attempt was answered".to_owned();
         let trying = async {
-            loop {
-                match attempt().await {
-                    Ok(()) => return,
-                    Err(error) => last = error.to_string(),
-                }
+            while let Err(error) = attempt().await {
+                last = error.to_string();
                 // A pending change of members may have removed the server meanwhile. A removed
                 // server needn't serve.
                 if self.testbed.is_retired(self.server) {
@@ -90,10 +87,9 @@ impl Trials {
             }
         };
         let done = tokio::time::timeout(self.bound, trying).await;
-        if self.testbed.is_retired(self.server) {
-            return;
+        if !self.testbed.is_retired(self.server) {
+            self.tried(what, from, done.map_err(|_| last));
         }
-        self.tried(what, from, done.map_err(|_| last));
     }
 
     fn tried(&self, what: &str, from: u64, done: Result<(), String>) {
@@ -109,17 +105,10 @@ async fn watch(client: &Client, key: &str) -> Result<(), Error> {
     let mut watcher = client.watch(WatchOptions::key(key)).await?;
     client.kv().put(key, "watched").await?;
     let told = async {
-        loop {
-            match watcher.next().await {
-                Some(Ok(WatchItem::Events(_))) => return Ok(()),
-                Some(Ok(_)) => {}
-                Some(Err(error)) => return Err(error),
-                None => return Err(Error::Closed),
-            }
-        }
+        while !matches!(watcher.next().await.ok_or(Error::Closed)??, WatchItem::Events(_)) {}
+        Ok(())
     };
-    let late = || Error::Timeout { message: "no event".to_owned() };
-    tokio::time::timeout(DEADLINE, told).await.map_err(|_| late())?
+    tokio::time::timeout(DEADLINE, told).await.map_err(|_| late("no event"))?
 }
 
 /// Opens a session, makes a numbered write, waits for a renewal, and closes the session.
@@ -128,10 +117,7 @@ async fn session(client: &Client, key: &str) -> Result<(), Error> {
     session.kv().put(key, "numbered").await?;
     client.sessions().describe(session.id()).await?;
     tokio::time::sleep(TTL / 2).await;
-    match session.remaining() > TTL / 2 {
-        true => session.close().await,
-        false => Err(Error::Timeout { message: "no renewal was acknowledged".to_owned() }),
-    }
+    if session.remaining() > TTL / 2 { session.close().await } else { Err(late("no renewal was acknowledged")) }
 }
 
 async fn lock(client: &Client, key: &str) -> Result<(), Error> {
@@ -152,7 +138,7 @@ async fn taken_away(client: &Client, key: &str) -> Result<(), Error> {
     taken?;
     match lost {
         Ok(_) if !guard.is_valid() => Ok(()),
-        _ => Err(Error::Timeout { message: "the owner wasn't told that its lock was taken away".to_owned() }),
+        _ => Err(late("the owner wasn't told that its lock was taken away")),
     }
 }
 
@@ -162,8 +148,11 @@ async fn semaphore(client: &Client, key: &str) -> Result<(), Error> {
 
 async fn election(client: &Client, key: &str) -> Result<(), Error> {
     let latch = client.latch(format!("{key}/election")).ttl(TTL).start();
-    let late = || Error::Timeout { message: "no leadership".to_owned() };
-    tokio::time::timeout(DEADLINE, latch.wait_for_leadership()).await.map_err(|_| late())??;
+    tokio::time::timeout(DEADLINE, latch.wait_for_leadership()).await.map_err(|_| late("no leadership"))??;
     latch.proclaim("leader").await?;
     latch.close().await
+}
+
+fn late(what: &str) -> Error {
+    Error::Timeout { message: what.to_owned() }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Lock, LockGuard, LockMode, Op, Session, Txn};
+use ringfence_client::{Claim, Client, LockGuard, LockMode, Op, Session, Txn};
 
 use super::{
     Sharing, ended,
@@ -66,7 +66,10 @@ async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
         if !one_turn(worker, Some(session)).await {
             return false;
         }
-        worker.pause().await;
+        // Many callers take the next lock right after a release.
+        if worker.chance(0.7) {
+            worker.pause().await;
+        }
     }
     true
 }
@@ -80,6 +83,10 @@ async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     let token = guard.token();
     let given_back = leave(worker, &wanted, guard).await;
     if worker.chance(0.1) {
+        let client = worker.any_client();
+        describe(worker, &client, &wanted.lock).await;
+    }
+    if worker.chance(0.1) {
         // Act as a former owner that doesn't know it has lost the lock.
         late(worker, &wanted.lock, token).await;
     }
@@ -87,15 +94,11 @@ async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
 }
 
 pub(super) fn wanted(worker: &mut Worker) -> Wanted {
-    let number = worker.common.weights.locks.len();
-    let number = worker.below(number);
-    let mode = match worker.common.weights.locks.get(number) {
-        Some(Sharing::Readers(share)) => match worker.chance(*share) {
-            true => Mode::Shared,
-            false => Mode::Exclusive,
-        },
-        Some(Sharing::Permits(permits)) => Mode::Permits(*permits),
-        Some(Sharing::Exclusive) | None => Mode::Exclusive,
+    let number = worker.below(worker.common.weights.locks.len());
+    let mode = match worker.common.weights.locks.get(number).copied() {
+        Some(Sharing::Readers(share)) if worker.chance(share) => Mode::Shared,
+        Some(Sharing::Permits(permits)) => Mode::Permits(permits),
+        _ => Mode::Exclusive,
     };
     Wanted { lock: name(number), mode }
 }
@@ -104,32 +107,25 @@ pub(super) fn wanted(worker: &mut Worker) -> Wanted {
 /// up waiting.
 async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Option<LockGuard> {
     let only_if_free = worker.chance(0.25);
-    let lock = ready(worker, wanted, session);
+    let lock = testbed::marked(worker.client().lock(&wanted.lock).mode(wanted.lock_mode()), wanted.mode);
+    let lock = if let Some(session) = session { lock.session(session) } else { lock.ttl(worker.ttl()) };
     let subject = session.map_or(0, Session::id);
-    let action = Action::Acquire {
-        lock: wanted.lock.clone(),
-        mode: wanted.mode,
-        session: subject,
-        // The client picks a random suffix, which the worker doesn't learn.
-        suffix: String::new(),
-        only_if_free,
-    };
+    let action = Action::claim(&wanted.lock, wanted.mode, subject, only_if_free);
     let attempts = Attempts::new(subject);
     let token = |guard: &LockGuard| Answer::Token { token: guard.token() };
     if only_if_free {
         let failed = |error: &_| ended::repeated(error, attempts.all_answered());
         return worker.call(action, lock.try_acquire(), token, failed).await.ok();
     }
-    let bound = worker.time(20.0, 8_000.0);
+    // A wait that ends while others still hold or wait changes the middle of a queue.
+    let turn_ms = if worker.common.weights.is_small { worker.common.weights.hold_ms_max } else { 2_000.0 };
+    let bound = worker.time(20.0, 4.0 * turn_ms);
     let given_up = match worker.chance(worker.common.weights.cancelled) {
-        true => worker.time(1.0, 3_000.0),
+        true => worker.time(1.0, 1.5 * turn_ms),
         // Even when the call has no timeout, the worker eventually gives up waiting.
         false => Duration::from_secs(15),
     };
-    let lock = match worker.chance(0.6) {
-        true => lock.wait(bound),
-        false => lock,
-    };
+    let lock = if worker.chance(0.6) { lock.wait(bound) } else { lock };
     let failed = |error: &_| match error {
         ringfence_client::Error::Refused { .. } => ended::repeated(error, attempts.all_answered()),
         // After other errors, the claim may have been queued for a while. Queuing a claim changes
@@ -145,21 +141,9 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     granted?.ok()?.ok()
 }
 
-fn ready(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Lock {
-    let lock = testbed::marked(worker.client().lock(&wanted.lock).mode(wanted.lock_mode()), wanted.mode);
-    match session {
-        Some(session) => lock.session(session),
-        None => {
-            let ttl = worker.ttl();
-            lock.ttl(ttl)
-        }
-    }
-}
-
 /// Holds a lock for a while, checks its validity at intervals, and makes fenced writes.
 async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
-    let longest = worker.common.weights.hold_ms_max;
-    let until = tokio::time::Instant::now() + worker.time(1.0, longest);
+    let until = tokio::time::Instant::now() + worker.time(1.0, worker.common.weights.hold_ms_max);
     while believe(worker, wanted, guard) && !worker.stopped() {
         let left = until.saturating_duration_since(tokio::time::Instant::now());
         if left.is_zero() {
@@ -191,14 +175,13 @@ fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
 pub(super) async fn breaker(mut worker: Worker) {
     while !worker.stopped() {
         worker.rest(300.0, 10_000.0).await;
-        let number = worker.common.weights.locks.len();
-        let lock = name(worker.below(number));
+        let lock = name(worker.below(worker.common.weights.locks.len()));
         let locks = worker.client().locks();
         let Ok(Some(owner)) = locks.describe(&lock, 1).await.map(|queue| queue.owners.first().cloned()) else {
             continue;
         };
-        let (action, attempts) =
-            (Action::ForceRelease { lock: lock.clone(), token: owner.token }, Attempts::new(owner.token));
+        let attempts = Attempts::new(owner.token);
+        let action = Action::ForceRelease { lock: lock.clone(), token: owner.token };
         let failed = |error: &_| ended::pursued(error, attempts.all_answered());
         worker.call(action, locks.force_release(&lock, owner.token), |_| Answer::Done, failed).await.ok();
     }
@@ -219,7 +202,7 @@ async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
         return false;
     } else if worker.chance(0.15) {
         // The client releases a dropped guard in the background, so the call's outcome is unknown.
-        drop(worker.recorder().call(worker.me(), action));
+        drop(worker.begin(action));
         drop(guard);
     } else {
         let attempts = Attempts::new(session);
@@ -250,11 +233,22 @@ pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
 /// Writes to the register that the lock protects. The write is delayed in transit, usually briefly,
 /// so it can arrive after the lock is lost.
 pub(super) async fn write_register(worker: &mut Worker, lock: &str, token: u64) {
-    let open = worker.recorder().call(worker.me(), Action::Register { lock: lock.to_owned(), token });
-    let way = worker.time(0.1, 1_500.0);
-    tokio::time::sleep(way).await;
+    let open = worker.begin(Action::Register { lock: lock.to_owned(), token });
+    tokio::time::sleep(worker.time(0.1, 1_500.0)).await;
     open.end(match worker.common.registers.write(lock, token) {
         true => Ended::Ok(Answer::Done),
         false => Ended::Refused("lower_token".to_owned()),
     });
+}
+
+/// Describes a lock, linearizably.
+pub(super) async fn describe(worker: &Worker, client: &Client, lock: &str) {
+    let tokens = |claims: &[Claim]| claims.iter().map(|claim| claim.token).collect();
+    let action = Action::Describe { lock: lock.to_owned() };
+    let answer = |queue: &ringfence_client::LockDescription| Answer::Queue {
+        owners: tokens(&queue.owners),
+        waiters: tokens(&queue.waiters),
+        revision: queue.revision,
+    };
+    worker.call(action, client.locks().describe(lock, 0), answer, ended::read).await.ok();
 }

@@ -11,8 +11,6 @@
 //! - All workers share the keys `k/…`. Writes to `f/<lock>` are fenced. The keys `s/<session>/…`
 //!   are deleted when their session ends. Locks are named `l/…` and elections `e/…`. Their claims
 //!   are keys as well.
-//! - A claim's suffix is empty in the history, because the client picks the suffix and the worker
-//!   never sees it.
 //! - If the client opens a session by itself for a lock or a campaign, the history has session 0,
 //!   unless the answer named the session.
 //! - When a guard, latch or session is dropped, the client releases or closes it in the background.

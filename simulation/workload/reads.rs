@@ -4,21 +4,20 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use ringfence_client::{Claim, Client, Error, GetOptions, KeyValue, RangeResult};
+use ringfence_client::{Client, GetOptions};
 use ringfence_probes::hooks::Happening;
 
-use super::{draw, elections, ended, worker::Worker};
-use crate::history::{Action, Answer, Ended, Read, Seen};
+use super::{
+    draw, elections, ended,
+    keys::{answered, read_key, seen},
+    locks,
+    worker::Worker,
+};
+use crate::history::{Action, Answer, Ended, Read};
 
 pub(super) async fn reader(mut worker: Worker) {
     while !worker.stopped() {
-        let client = match worker.chance(0.6) {
-            true => match worker.any_server() {
-                Some(server) => worker.at(server),
-                None => worker.client(),
-            },
-            false => worker.client(),
-        };
+        let client = if worker.chance(0.6) { worker.any_client() } else { worker.client() };
         let how = match worker.below(10) {
             0..6 => Read::Linearizable,
             6..9 => Read::Stale { min_revision: worker.seen() },
@@ -77,17 +76,8 @@ pub(super) async fn newcomer_reader(mut worker: Worker) {
 
 /// Reads one key, or all keys.
 async fn read(worker: &mut Worker, client: &Client, how: Read) {
-    let key = worker.key();
-    let (action, options) = match worker.below(5) {
-        0 => (Action::List { prefix: "k/".to_owned(), read: how }, GetOptions::prefix("k/")),
-        _ => (Action::Get { key: key.clone(), read: how }, GetOptions::key(&key)),
-    };
-    let options = match how {
-        Read::Linearizable => options,
-        Read::Stale { min_revision } => options.min_revision(min_revision),
-    };
-    let done = worker.call(action, client.kv().get_with(options), answered, ended::read).await;
-    drop(done);
+    let key = Some(worker.key()).filter(|_| worker.chance(0.8));
+    read_key(worker, client, key, how).await;
 }
 
 /// Reads all keys at a somewhat older revision.
@@ -95,11 +85,9 @@ async fn read_past(worker: &mut Worker, client: &Client) {
     let behind = draw::count(&mut worker.rng, 1, 300);
     let revision = worker.seen().saturating_sub(behind).max(1);
     let action = Action::List { prefix: "k/".to_owned(), read: Read::Stale { min_revision: 0 } };
-    let open = worker.recorder().call(worker.me(), action);
-    match client.kv().get_with(GetOptions::prefix("k/").at_revision(revision)).await {
-        Ok(read) => open.end(Ended::Ok(Answer::Read { found: read.kvs.iter().map(seen).collect(), revision })),
-        Err(error) => open.end(ended::read(&error)),
-    }
+    let open = worker.begin(action);
+    let read = client.kv().get_with(GetOptions::prefix("k/").at_revision(revision)).await;
+    open.end(read.map_or_else(|error| ended::read(&error), |read| Ended::Ok(answered(&read, revision))));
 }
 
 /// Reads a key's versions. Each version is recorded as a read at the revision just before the next
@@ -111,21 +99,8 @@ async fn read_history(worker: &mut Worker, client: &Client) {
     for version in history.versions {
         let action = Action::Get { key: key.clone(), read: Read::Stale { min_revision: 0 } };
         let found = if version.deleted { Vec::new() } else { vec![seen(&version.kv)] };
-        worker.recorder().call(worker.me(), action).end(Ended::Ok(Answer::Read { found, revision }));
+        worker.begin(action).end(Ended::Ok(Answer::Read { found, revision }));
         revision = version.kv.mod_revision - 1;
-    }
-}
-
-pub(super) fn answered(read: &RangeResult) -> Answer {
-    Answer::Read { found: read.kvs.iter().map(seen).collect(), revision: read.revision }
-}
-
-/// Converts a key and its value to the form that the history records.
-pub(super) fn seen(kv: &KeyValue) -> Seen {
-    Seen {
-        key: String::from_utf8_lossy(&kv.key).into_owned(),
-        value: String::from_utf8_lossy(&kv.value).into_owned(),
-        mod_revision: kv.mod_revision,
     }
 }
 
@@ -135,16 +110,13 @@ pub(super) async fn describer(mut worker: Worker) {
         let locks = worker.common.weights.locks.len();
         let elections = worker.common.weights.elections as usize;
         let name = match worker.below(locks + elections) {
-            number if number < locks => super::locks::name(number),
+            number if number < locks => locks::name(number),
             number => elections::name(number - locks),
         };
-        let client = match worker.any_server() {
-            Some(server) => worker.at(server),
-            None => worker.client(),
-        };
+        let client = worker.any_client();
         match name.starts_with("e/") && worker.chance(0.5) {
             true => leader(&mut worker, &client, &name).await,
-            false => drop(describe(&worker, &client, &name).await),
+            false => locks::describe(&worker, &client, &name).await,
         }
         worker.pause().await;
     }
@@ -156,17 +128,4 @@ async fn leader(worker: &mut Worker, client: &Client, election: &str) {
         let observer = worker.rng.random();
         elections::observed(worker, observer, election, &view);
     }
-}
-
-/// Describes a lock, linearizably.
-pub(super) async fn describe(worker: &Worker, client: &Client, lock: &str) -> Result<(), Error> {
-    let tokens = |claims: &[Claim]| claims.iter().map(|claim| claim.token).collect();
-    let action = Action::Describe { lock: lock.to_owned() };
-    let answer = |queue: &ringfence_client::LockDescription| Answer::Queue {
-        owners: tokens(&queue.owners),
-        waiters: tokens(&queue.waiters),
-        revision: queue.revision,
-    };
-    worker.call(action, client.locks().describe(lock, 0), answer, ended::read).await?;
-    Ok(())
 }

@@ -22,15 +22,8 @@ pub(super) async fn mortal(mut worker: Worker) {
             let key = format!("s/{:016x}/{number}", session.id());
             let value = worker.value();
             let numbered = worker.chance(0.5);
-            let kv = match numbered {
-                true => session.kv(),
-                false => worker.client().kv(),
-            };
-            let action = Action::Put {
-                key: key.clone(),
-                value: value.clone(),
-                session: if numbered { session.id() } else { 0 },
-            };
+            let (kv, numbered_in) = if numbered { (session.kv(), session.id()) } else { (worker.client().kv(), 0) };
+            let action = Action::Put { key: key.clone(), value: value.clone(), session: numbered_in };
             let answer = |done: &ringfence_client::PutResult| Answer::Wrote { revision: done.revision };
             let put = kv.put_with(key, value, PutOptions::new().bind(&session));
             worker.call(action, put, answer, ended::write).await.ok();

@@ -88,7 +88,9 @@ fn kinds(weights: &Weights) -> Vec<(Kind, u64)> {
 #[cfg(madsim)]
 fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     use super::{
-        commands::{backups, claims, connections, edges, ends, raw_watches, rules, settings, transactions, users},
+        commands::{
+            backups, claims, connections, edges, ends, own_writes, raw_watches, rules, settings, transactions, users,
+        },
         coordination, moments, plain, redis, zookeeper,
     };
     let (plan, commands) = (testbed.plan(), &weights.commands);
@@ -111,8 +113,11 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
         (Kind::new(users::intruder), if_allowed(Technique::Intruder, commands.ruled.min(1))),
         (Kind::new(plain::listener), if_allowed(Technique::Proclaims, commands.contenders.min(2))),
         (Kind::new(plain::resender), commands.resenders),
-        (Kind::new(edges::straggler), commands.resenders.min(1)),
+        (Kind::new(edges::straggler), commands.stragglers),
+        (Kind::new(plain::holder), commands.holders),
+        (Kind::new(own_writes::rereader), if_allowed(Technique::SlowConfirmations, commands.rereaders)),
     ];
+    let common = all.len();
     if plan.zookeeper {
         for _ in 0..3 {
             all.extend([(Kind::new(zookeeper::pipeliner), 1), (Kind::new(zookeeper::locker), 1)]);
@@ -125,7 +130,7 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
             all.extend(recipes.map(|recipe| (Kind::new(move |worker| redis::locker(worker, recipe)), 1)));
             all.extend([(Kind::new(redis::racer), 2), (Kind::new(redis::subscriber), 1)]);
         }
-        all.extend([(Kind::new(redis::publisher), 1), (Kind::new(redis::tallier), 3)]);
+        all.extend([(Kind::new(redis::publisher), 4), (Kind::new(redis::tallier), 3)]);
     }
     if plan.sets {
         for _ in 0..2 {
@@ -142,7 +147,10 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
         all.extend(moments::workers().map(|(kind, number, technique)| (kind, if_allowed(technique, number))));
         all.push((Kind::new(edges::crowd), 1));
     }
-    all.push((Kind::new(plain::holder), commands.resenders.min(2)));
+    if weights.is_small {
+        let mut rng = SmallRng::seed_from_u64(plan.seed);
+        all[common..].iter_mut().for_each(|(_, number)| *number *= u64::from(rand::RngExt::random_bool(&mut rng, 0.5)));
+    }
     all
 }
 

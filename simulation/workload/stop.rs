@@ -1,7 +1,6 @@
 //! A signal that tells all workers to stop.
 
 use std::{
-    future::Future,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -29,28 +28,21 @@ impl Stop {
         Self::default()
     }
 
-    /// Raises the signal.
     pub fn stop(&self) {
         self.inner.stopped.store(true, Ordering::Relaxed);
         self.inner.notify.notify_waiters();
     }
 
-    /// Returns true if the signal was raised.
     #[must_use]
     pub fn stopped(&self) -> bool {
         self.inner.stopped.load(Ordering::Relaxed)
     }
 
-    /// Waits for the signal.
     pub async fn wait(&self) {
-        loop {
-            let notify = self.inner.notify.notified();
-            tokio::pin!(notify);
-            notify.as_mut().enable();
-            if self.stopped() {
-                return;
-            }
-            notify.await;
+        // The future gets every notification from its creation on, even before it is polled.
+        let notified = self.inner.notify.notified();
+        if !self.stopped() {
+            notified.await;
         }
     }
 

@@ -9,7 +9,7 @@ use ringfence_client::{Error, Event, EventKind, WatchItem, WatchOptions, Watcher
 
 use super::{
     draw,
-    reads::seen,
+    keys::seen,
     worker::{Counted, Worker},
 };
 use crate::history::{OpenWatch, Seen, Told, Version};
@@ -19,10 +19,7 @@ pub(super) async fn watcher(mut worker: Worker) {
     // After this many watches, the worker opens one that stays open until the world ends.
     let mut before_the_last = worker.chance(0.4).then(|| draw::count(&mut worker.rng, 1, 6));
     while !worker.stopped() {
-        let plan = match resume.take() {
-            Some(plan) => plan,
-            None => plan(&mut worker),
-        };
+        let plan = resume.take().unwrap_or_else(|| plan(&mut worker));
         let enduring = before_the_last == Some(1);
         before_the_last = before_the_last.map(|number| number.saturating_sub(1));
         let slow_ms = if worker.chance(0.25) { worker.time(10.0, 15_000.0).as_millis() as f64 } else { 0.0 };
@@ -42,7 +39,6 @@ pub(super) async fn watch_prefix(worker: &mut Worker, prefix: &str) {
     watch(worker, &plan, false, 0.0).await;
 }
 
-/// The options of a watch.
 #[derive(Clone, Debug)]
 struct WatchPlan {
     prefix: String,
@@ -90,13 +86,7 @@ async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f
         _ => worker.client(),
     };
     let open = worker.recorder().watch(worker.me(), &plan.prefix, plan.from, plan.snapshot);
-    let watcher = match client.watch(options).await {
-        Ok(watcher) => watcher,
-        Err(error) => {
-            open.told(failed(&error));
-            return 0;
-        }
-    };
+    let Ok(watcher) = client.watch(options).await.inspect_err(|error| open.told(failed(error))) else { return 0 };
     let mut reading = Reading { watcher, open, snapshot: Vec::new() };
     if enduring {
         to_the_end(worker, &mut reading).await;
@@ -148,17 +138,8 @@ struct Reading {
 impl Reading {
     /// Records the next message. Returns false if the watch has ended. Cancel safe.
     async fn next(&mut self) -> bool {
-        match self.watcher.next().await {
-            Some(Ok(item)) => {
-                self.take(item);
-                true
-            }
-            Some(Err(error)) => {
-                self.open.told(failed(&error));
-                false
-            }
-            None => false,
-        }
+        let Some(item) = self.watcher.next().await else { return false };
+        item.map(|item| self.take(item)).map_err(|error| self.open.told(failed(&error))).is_ok()
     }
 
     fn take(&mut self, item: WatchItem) {

@@ -17,8 +17,12 @@ pub enum Sharing {
 
 /// The amount of each kind of work. A field that counts workers gives the total over all clients,
 /// and 0 disables that kind of worker.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Weights {
+    /// True in a small seed, whose workers rest briefly.
+    pub is_small: bool,
+    /// True if most direct calls go to the same server.
+    pub has_favourite: bool,
     /// The approximate rate of calls, for all workers together.
     pub calls_per_second: f64,
     pub lockers: u64,
@@ -78,6 +82,12 @@ pub struct Commands {
     pub lookers: u64,
     /// Workers that send one request for a lock several times, and cancel the late copies.
     pub resenders: u64,
+    /// Workers that resend old writes, and the openings of sessions.
+    pub stragglers: u64,
+    /// Workers that call `Lock.Hold`.
+    pub holders: u64,
+    /// Workers that read each of their writes at once.
+    pub rereaders: u64,
 }
 
 /// The shortest TTL that the cluster allows, in milliseconds.
@@ -88,6 +98,8 @@ impl Weights {
         let lockers = some(rng, 0.85, 2, 32);
         let locks = count(rng, 1, 4);
         let mut weights = Self {
+            is_small: false,
+            has_favourite: false,
             calls_per_second: log_uniform(rng, 20.0, 100.0),
             lockers,
             locks: (0..locks).map(|_| sharing(rng)).collect(),
@@ -115,6 +127,82 @@ impl Weights {
         weights
     }
 
+    /// Draws the work of a small seed: a few workers around one subject, on one or two names. With
+    /// all kinds at once, one worker often hides another's fault, as when it wakes a forgotten
+    /// waiter.
+    pub fn draw_small(rng: &mut impl Rng) -> Self {
+        let mut weights = Self {
+            is_small: true,
+            has_favourite: rng.random_bool(0.4),
+            calls_per_second: log_uniform(rng, 50.0, 120.0),
+            // A lock that readers and writers share has the most kinds of queues.
+            locks: (0..count(rng, 1, 2))
+                .map(|_| if rng.random_bool(0.35) { Sharing::Readers(0.6) } else { sharing(rng) })
+                .collect(),
+            hold_ms_max: log_uniform(rng, 20.0, 800.0),
+            elections: 1,
+            keys: count(rng, 1, 2),
+            cancelled: log_uniform(rng, 0.05, 0.6),
+            abandoned: log_uniform(rng, 0.05, 0.5),
+            ttl_ms_max: log_uniform(rng, 600.0, 2_500.0),
+            ..Self::draw(rng).without_workers()
+        };
+        let Self {
+            lockers,
+            candidates,
+            observers,
+            mortals,
+            writers,
+            readers,
+            watchers,
+            describers,
+            compactors,
+            breakers,
+            ..
+        } = &mut weights;
+        let mut commands = Commands::default();
+        let Commands {
+            transactors,
+            claimers,
+            connected,
+            ruled,
+            operators,
+            raw_watchers,
+            archivists,
+            contenders,
+            lookers,
+            resenders,
+            stragglers,
+            holders,
+            rereaders,
+        } = &mut commands;
+        // The first kind of each subject always runs, and each other kind in half the seeds.
+        let kinds = match rng.random_range(0..9) {
+            0 => vec![lockers, breakers, describers, lookers, archivists, operators, watchers],
+            1 => vec![lockers, claimers, contenders, holders, breakers, operators],
+            2 => vec![candidates, observers, contenders, describers],
+            3 => vec![resenders, holders, stragglers, mortals],
+            4 => vec![writers, readers, rereaders, compactors, archivists, stragglers],
+            5 => vec![rereaders, readers, mortals, stragglers, lookers],
+            6 => vec![writers, watchers, raw_watchers, compactors, mortals],
+            7 => vec![transactors, connected, ruled, raw_watchers, watchers],
+            _ => vec![contenders, holders, resenders, lockers, lookers],
+        };
+        for (place, workers) in kinds.into_iter().enumerate() {
+            *workers = if place == 0 { count(rng, 3, 5) } else { some(rng, 0.55, 1, 3) };
+        }
+        Self { commands, ..weights }
+    }
+
+    /// Keeps the names and the pace, for the workers that a profile adds.
+    #[must_use]
+    pub fn without_workers(self) -> Self {
+        let Self { is_small, calls_per_second, locks, hold_ms_max, elections, keys, .. } = self;
+        let Self { has_favourite, numbered, cancelled, abandoned, ttl_ms_max, .. } = self;
+        let habits = Self { has_favourite, numbered, cancelled, abandoned, ttl_ms_max, ..Self::default() };
+        Self { is_small, calls_per_second, locks, hold_ms_max, elections, keys, ..habits }
+    }
+
     /// Adds the kinds of work that rare moments need. Adds no worker that changes the access rules:
     /// such a change wakes every waiter, which would hide a lost wake-up.
     #[must_use]
@@ -134,23 +222,7 @@ impl Weights {
     /// whenever the Redis clients rest.
     #[must_use]
     pub fn beside_redis(self, alone: bool) -> Self {
-        if !alone {
-            return Self { commands: Commands { ruled: 0, ..self.commands }, ..self };
-        }
-        Self {
-            lockers: 0,
-            candidates: 0,
-            observers: 0,
-            mortals: 0,
-            writers: 0,
-            readers: 0,
-            watchers: 0,
-            describers: 0,
-            compactors: 0,
-            breakers: 0,
-            commands: Commands::default(),
-            ..self
-        }
+        if alone { self.without_workers() } else { Self { commands: Commands { ruled: 0, ..self.commands }, ..self } }
     }
 
     /// Adjusts the other work for a world with sets of locks. At least three locks are used both in
@@ -176,20 +248,10 @@ impl Weights {
             lockers, candidates, observers, mortals, writers, readers, watchers, describers, compactors, ..
         } = self;
         let known = lockers + candidates + observers + mortals + writers + readers + watchers + describers + compactors;
-        let Commands {
-            transactors,
-            claimers,
-            connected,
-            ruled,
-            operators,
-            raw_watchers,
-            archivists,
-            contenders,
-            lookers,
-            resenders,
-        } = self.commands;
+        let Commands { transactors, claimers, connected, ruled, operators, raw_watchers, .. } = self.commands;
+        let Commands { archivists, contenders, lookers, resenders, rereaders, .. } = self.commands;
         let commanding = transactors + claimers + connected + ruled + operators + raw_watchers + archivists;
-        known + commanding + contenders + lookers + resenders + self.breakers
+        known + commanding + contenders + lookers + resenders + rereaders + self.breakers
     }
 
     /// Returns a worker's usual pause between two calls.
@@ -214,6 +276,9 @@ impl Commands {
             contenders: some(rng, 0.4, 1, 6),
             lookers: some(rng, 0.4, 1, 2),
             resenders: some(rng, 0.9, 2, 3),
+            stragglers: some(rng, 0.9, 1, 1),
+            holders: some(rng, 0.9, 2, 2),
+            rereaders: some(rng, 0.4, 1, 2),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    future::Future,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -16,7 +15,7 @@ use ringfence_probes::unsure;
 
 use super::{Weights, draw, ended, register::Registers, stop::Stop, weights::TTL_MS_MIN};
 use crate::{
-    history::{Action, Answer, ClientId, Ended, Recorder},
+    history::{Action, Answer, ClientId, Ended, OpenCall, Recorder},
     testbed::{self, Testbed},
 };
 
@@ -94,6 +93,7 @@ impl ClientState {
 
 /// The longest deadline of a call.
 const DEADLINE_MAX: Duration = Duration::from_secs(8);
+const SMALL_REST_MS_MAX: f64 = 2_000.0;
 
 pub(super) struct Worker {
     pub(super) common: Arc<Common>,
@@ -127,6 +127,7 @@ impl Worker {
     pub(super) fn deadline(&mut self) -> Duration {
         match self.rng.random_bool(0.1) {
             true => draw::time(&mut self.rng, 10.0, 1_000.0),
+            false if self.common.weights.is_small => draw::time(&mut self.rng, 700.0, 4_000.0),
             false => draw::time(&mut self.rng, 2_000.0, 8_000.0),
         }
     }
@@ -145,10 +146,16 @@ impl Worker {
         client.with_deadline(deadline)
     }
 
-    /// Picks a random server.
+    /// Returns a client that begins at a random server.
+    pub(super) fn any_client(&mut self) -> Client {
+        if let Some(server) = self.any_server() { self.at(server) } else { self.client() }
+    }
+
+    /// Picks a random server. Some seeds favour one, so that calls meet in its batches.
     pub(super) fn any_server(&mut self) -> Option<u64> {
         let servers = self.common.testbed.servers();
-        servers.get(self.below(servers.len())).copied()
+        let is_favoured = self.common.weights.has_favourite && self.chance(0.7);
+        servers.get(if is_favoured { 0 } else { self.below(servers.len()) }).copied()
     }
 
     /// Returns a value that is unique in the world.
@@ -161,10 +168,7 @@ impl Worker {
     }
 
     pub(super) fn below(&mut self, end: usize) -> usize {
-        match end {
-            0 => 0,
-            end => self.rng.random_range(0..end),
-        }
+        if end == 0 { 0 } else { self.rng.random_range(0..end) }
     }
 
     pub(super) fn time(&mut self, low_ms: f64, high_ms: f64) -> Duration {
@@ -179,9 +183,11 @@ impl Worker {
         self.shared.seen.load(Ordering::Relaxed)
     }
 
-    /// Sleeps for a random time between these bounds, or until the workers must stop.
+    /// Sleeps for a random time between these bounds, or until the workers must stop. A small seed
+    /// has no time for long rests.
     pub(super) async fn rest(&mut self, low_ms: f64, high_ms: f64) {
-        let pause = self.time(low_ms, high_ms);
+        let haste = if self.common.weights.is_small { (high_ms / SMALL_REST_MS_MAX).max(1.0) } else { 1.0 };
+        let pause = self.time(low_ms / haste, high_ms / haste);
         self.stop().sleep(pause).await;
     }
 
@@ -195,6 +201,11 @@ impl Worker {
         self.rest(usual / 8.0, usual * 3.0).await;
     }
 
+    /// Records the start of a call. Unless the caller ends it, its outcome is unknown.
+    pub(super) fn begin(&self, action: Action) -> OpenCall {
+        self.recorder().call(self.shared.me, action)
+    }
+
     /// Makes a call, and records it. `answer` converts the call's result, and `failed` converts its
     /// error.
     pub(super) async fn call<T>(
@@ -204,7 +215,7 @@ impl Worker {
         answer: impl FnOnce(&T) -> Answer,
         failed: impl FnOnce(&Error) -> Ended,
     ) -> Result<T, Error> {
-        let open = self.recorder().call(self.me(), action);
+        let open = self.begin(action);
         let result = work.await;
         let ended = match &result {
             Ok(done) => Ended::Ok(answer(done)),
@@ -225,8 +236,7 @@ impl Worker {
         if self.chance(0.15) {
             return Duration::from_millis(TTL_MS_MIN as u64);
         }
-        let longest = self.common.weights.ttl_ms_max;
-        Duration::from_millis(self.time(TTL_MS_MIN, longest).as_millis() as u64)
+        Duration::from_millis(self.time(TTL_MS_MIN, self.common.weights.ttl_ms_max).as_millis() as u64)
     }
 
     pub(super) async fn open_session(&mut self) -> Option<Session> {
@@ -235,17 +245,10 @@ impl Worker {
         let attempts = Attempts::new(0);
         let open = client.open_session(SessionOptions::new().ttl(ttl));
         let action = Action::OpenSession { ttl_ms: ttl.as_millis() as u64 };
-        let opened = self
-            .call(
-                action,
-                open,
-                |session| Answer::Session { id: session.id() },
-                // After an unanswered attempt, the outcome is unknown: that attempt may have opened
-                // a session.
-                |error| ended::pursued(error, attempts.all_answered()),
-            )
-            .await;
-        let session = opened.ok()?;
+        // After an unanswered attempt, the outcome is unknown: that attempt may have opened a
+        // session.
+        let failed = |error: &_| ended::pursued(error, attempts.all_answered());
+        let session = self.call(action, open, |session| Answer::Session { id: session.id() }, failed).await.ok()?;
         testbed::record_last_renewal(self.recorder(), &session);
         Some(session)
     }
@@ -254,25 +257,17 @@ impl Worker {
     pub(super) async fn end_session(&mut self, session: Session) {
         let id = session.id();
         let action = Action::CloseSession { session: id };
-        let abandoned = self.common.weights.abandoned;
-        if self.chance(abandoned) && !self.stopped() && testbed::abandon(&session) {
+        if self.chance(self.common.weights.abandoned) && !self.stopped() && testbed::abandon(&session) {
             // The session is abandoned, and will expire.
         } else if self.chance(0.2) {
             // The client closes a dropped session in the background, so the call's outcome is
             // unknown.
-            drop(self.recorder().call(self.me(), action));
+            drop(self.begin(action));
             drop(session);
         } else {
             let attempts = Attempts::new(id);
-            let closed = self
-                .call(
-                    action,
-                    session.close(),
-                    |()| Answer::Done,
-                    |error| ended::pursued(error, attempts.all_answered()),
-                )
-                .await;
-            drop(closed);
+            let failed = |error: &_| ended::pursued(error, attempts.all_answered());
+            self.call(action, session.close(), |()| Answer::Done, failed).await.ok();
         }
     }
 }

@@ -29,7 +29,8 @@ pub(super) fn ip(id: u64) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, id.try_into().unwrap_or(u8::MAX))
 }
 
-pub(super) fn member(id: u64) -> Member {
+/// Returns the description, with addresses, by which a server is added to the cluster.
+pub fn member(id: u64) -> Member {
     Member {
         id,
         client_address: address(id, CLIENT_PORT).to_string(),

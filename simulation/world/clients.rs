@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Client, MemberStatus};
+use ringfence_client::{Client, Error, MemberStatus};
 
 use super::addresses::{CLIENT_PORT, address};
 
-/// The interval between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout of a wait, in simulated time.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,22 +18,25 @@ pub fn endpoint(id: u64) -> String {
 
 /// Creates a client that knows these servers. Call it only on a client's machine; see
 /// [`super::World::spawn_on_client`].
-///
-/// # Errors
-/// The client can't be built.
 pub fn client(servers: &[u64], deadline: Duration) -> Result<Client, String> {
     let endpoints = servers.iter().map(|id| endpoint(*id));
     Client::builder(endpoints).deadline(deadline).build().map_err(|error| error.to_string())
 }
 
 /// Asks a server for its status.
-///
-/// # Errors
-/// The server doesn't answer.
 pub async fn status(id: u64) -> Result<MemberStatus, String> {
     let reply = client(&[id], Duration::from_secs(2))?.cluster().status(true).await;
     let status = reply.map_err(|error| error.to_string())?;
     status.members.into_iter().next().ok_or_else(|| "a status without a member".to_owned())
+}
+
+/// Takes a backup, and returns its file.
+pub(crate) async fn backup_file(client: &Client) -> Result<Vec<u8>, Error> {
+    let (mut backup, mut file) = (client.cluster().backup().await?, Vec::new());
+    while let Some(part) = backup.next().await? {
+        file.extend_from_slice(&part);
+    }
+    Ok(file)
 }
 
 /// Polls until `poll` succeeds.

@@ -1,6 +1,6 @@
 //! Describes the differences between two states.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringfence_core::{State, snapshot::Record};
 use ringfence_probes::{Bug, bugs};
@@ -21,16 +21,12 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
     bugs::switch(None);
     let (here, there) = (parts(state), parts(other_state));
     bugs::switch(made);
-    let all: BTreeMap<&String, ()> = here.keys().chain(there.keys()).map(|part| (part, ())).collect();
-    let mut lines: Vec<String> = all
-        .into_keys()
-        .filter(|part| here.get(*part) != there.get(*part))
-        .map(|part| {
-            let has =
-                |parts: &BTreeMap<String, String>| parts.get(part).cloned().unwrap_or_else(|| "missing".to_owned());
-            format!("{part}: {} on server {one}, {} on server {other}", has(&here), has(&there))
-        })
-        .collect();
+    let all: BTreeSet<&String> = here.keys().chain(there.keys()).collect();
+    let say = |part: &String| {
+        let [here, there] = [&here, &there].map(|parts| parts.get(part).map_or("missing", String::as_str));
+        format!("{part}: {here} on server {one}, {there} on server {other}")
+    };
+    let mut lines = Vec::from_iter(all.into_iter().filter(|part| here.get(*part) != there.get(*part)).map(say));
     if lines.len() > LINES_MAX {
         let more = lines.len() - LINES_MAX;
         lines.truncate(LINES_MAX);
@@ -55,17 +51,11 @@ pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entr
         ]
     };
     let pairs = parts(here).into_iter().zip(parts(there)).filter(|(here, there)| here != there);
-    let mut lines: Vec<String> = pairs
-        .map(|((part, here), (_, there))| {
-            format!("{part}, in order: {here} on server {one}; {there} on server {other}")
-        })
-        .collect();
-    if lines.is_empty() {
-        lines.push(
-            "no key, session or lock differs: an entry was applied twice or left out, or was another one".to_owned(),
-        );
-    }
-    lines
+    let say =
+        |((part, here), (_, there))| format!("{part}, in order: {here} on server {one}; {there} on server {other}");
+    let lines: Vec<String> = pairs.map(say).collect();
+    let same = "no key, session or lock differs: an entry was applied twice or left out, or was another one";
+    if lines.is_empty() { vec![same.to_owned()] } else { lines }
 }
 
 /// Splits a state into named parts, each with its contents as text.

@@ -1,6 +1,6 @@
 //! Lets clients call a server's service directly, for requests that the public API doesn't offer.
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
 use madsim::{rand::random, runtime::NodeHandle, time::sleep};
 use ringfence_core::levels::LEVEL_ETCD;
@@ -25,9 +25,6 @@ pub enum Unanswered {
 impl World {
     /// Sends `question` from the calling client's machine to a server, and runs it on that server.
     /// Cancel safe: once the request is sent, the server runs it even if the caller cancels.
-    ///
-    /// # Errors
-    /// No answer arrived.
     pub async fn ask<T, F>(
         &self,
         server: u64,

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_probes::hooks::{Fate, Message, Transit};
 
 use super::plan::Plan;
-use crate::history::Machine;
+use crate::history::{Machine, Time};
 
 /// The latency of a segment in microseconds, the same as that of messages.
 const LATENCY_US: std::ops::Range<u64> = 1_000..10_000;
@@ -80,6 +80,9 @@ pub(super) struct Net {
     kbit_per_s: u64,
     /// When each link between servers has sent all its bytes.
     busy_until: BTreeMap<(u64, u64), Duration>,
+    /// For each link between servers, when each message was sent, and the earliest time at which
+    /// its answer can be back. Omits the messages that get no answer.
+    round_trips: BTreeMap<(u64, u64), Vec<(Time, Time)>>,
     pub(super) faults: MessageFaults,
     pub(super) slow: BTreeMap<(Machine, Machine), Duration>,
     /// How long each server's disk syncs take. A slow sync delays entries, just as a slow link
@@ -108,6 +111,7 @@ impl Net {
             round_trip: plan.round_trip,
             kbit_per_s: plan.kbit_per_s,
             busy_until: BTreeMap::new(),
+            round_trips: BTreeMap::new(),
             faults: MessageFaults::default(),
             slow: BTreeMap::new(),
             syncs: BTreeMap::new(),
@@ -153,8 +157,29 @@ impl Net {
         *until - now
     }
 
-    /// Draws a message's fate.
-    pub(super) fn fate(&mut self, from: Machine, message: Message) -> Fate {
+    /// Returns the servers from which `from` can have an answer by `now` to a message that it sent
+    /// at or after `since`.
+    pub(super) fn answered(&self, from: u64, since: Time, now: Time) -> impl Iterator<Item = u64> {
+        self.round_trips.range((from, 0)..=(from, u64::MAX)).filter_map(move |((_, to), trips)| {
+            trips.iter().rev().take_while(|(sent, _)| *sent >= since).any(|(_, back)| *back <= now).then_some(*to)
+        })
+    }
+
+    /// Draws the fate of a message that is sent `now`.
+    pub(super) fn fate(&mut self, from: Machine, message: Message, now: Time) -> Fate {
+        let fate = self.draw_fate(from, message);
+        let late = match fate {
+            Fate::Deliver | Fate::Twice(_) => 0,
+            Fate::Delay(late) => late.as_nanos() as Time,
+            Fate::Lose | Fate::LoseAnswer | Fate::Hang => return fate,
+        };
+        if let Machine::Server(from) = from {
+            self.round_trips.entry((from, message.to)).or_default().push((now, now + late + LATENCY_US.start * 1000));
+        }
+        fate
+    }
+
+    fn draw_fate(&mut self, from: Machine, message: Message) -> Fate {
         let to = Machine::Server(message.to);
         // Let a call over a cut link go unanswered, as on a real network. Left to madsim, the call
         // would fail at once. Streams need no special handling: madsim stalls their messages, as

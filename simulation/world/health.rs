@@ -42,16 +42,16 @@ impl World {
     /// Returns true if the server was ready at its latest report.
     #[must_use]
     pub fn is_ready(&self, id: u64) -> bool {
-        self.recorder()
-            .read(|history| history.health.iter().rfind(|health| health.server == id).is_some_and(|it| it.is_ready))
+        self.latest(id, |health| health.is_ready)
     }
 
     /// Returns true if the server is running, and its latest report included an alarm of this kind.
     #[must_use]
     pub fn has_alarm(&self, id: u64, kind: AlarmKind) -> bool {
-        self.recorder().read(|history| {
-            let last = history.health.iter().rfind(|health| health.server == id);
-            last.is_some_and(|health| health.alarms.iter().any(|(name, _)| *name == kind.name()))
-        })
+        self.latest(id, |health| health.alarms.iter().any(|(name, _)| *name == kind.name()))
+    }
+
+    fn latest(&self, id: u64, is_so: impl FnOnce(&Health) -> bool) -> bool {
+        self.recorder().read(|history| history.health.iter().rfind(|health| health.server == id).is_some_and(is_so))
     }
 }

@@ -6,10 +6,13 @@ use madsim::task::NodeId;
 use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 
 use super::{
-    Machine, World, here,
+    Machine, Setup, World, here,
     state::{Shared, machine},
 };
-use crate::{history, techniques::Technique};
+use crate::{
+    history::{self, Decision, Stamp, Time, Trust},
+    techniques::Technique,
+};
 
 /// The size of the parts in which a watch sends a revision: enough for one or two events.
 const PART_BYTES: usize = 220;
@@ -28,6 +31,13 @@ impl WorldHooks {
     fn world(&self) -> Option<World> {
         self.0.upgrade().map(|shared| World { shared })
     }
+
+    /// Returns the world and the current server, if that belongs to the world's own cluster.
+    fn member(&self) -> Option<(World, u64)> {
+        let (world, Machine::Server(id)) = (self.world()?, here()?) else { return None };
+        let is_member = world.inner().servers.get(&id)?.setup == Setup::Member;
+        is_member.then_some((world, id))
+    }
 }
 
 impl hooks::World for WorldHooks {
@@ -42,7 +52,8 @@ impl hooks::World for WorldHooks {
     fn fate(&self, message: Message) -> Fate {
         let Some(world) = self.world() else { return Fate::Deliver };
         let Some(from) = here() else { return Fate::Deliver };
-        world.inner().net.fate(from, message)
+        let now = world.recorder().now();
+        world.inner().net.fate(from, message, now)
     }
 
     fn transit(&self, from: NodeId, to: NodeId) -> Transit {
@@ -122,6 +133,27 @@ impl hooks::World for WorldHooks {
         world.recorder().renewed(session, ttl_ms, sent_ns);
     }
 
+    fn trusted(&self, session: u64, ttl: Duration, sent: Time, length: Duration) {
+        let Some(world) = self.world() else { return };
+        let trust = Trust { session, ttl_ms: ttl.as_millis() as u64, sent, length: length.as_nanos() as Time };
+        world.recorder().add(|history| history.trusts.push(trust));
+    }
+
+    fn stamped(&self, term: u64, clock_ms: u64) {
+        let Some((world, server)) = self.member() else { return };
+        let stamp = Stamp { server, term, at: world.recorder().now(), clock_ms };
+        world.recorder().add(|history| history.stamps.push(stamp));
+    }
+
+    fn confirmed(&self, index: u64, took: Duration) {
+        let Some((world, server)) = self.member() else { return };
+        let at = world.recorder().now();
+        let began = at - took.as_nanos() as Time;
+        let supporters = world.inner().net.answered(server, began, at).chain([server]).collect();
+        let decision = Decision { server, at, index, began: Some(began), supporters };
+        world.recorder().add(|history| history.decisions.push(decision));
+    }
+
     fn received(&self, path: &str, message: &dyn std::any::Any) {
         if let Some(world) = self.world() {
             world.received(path, message);
@@ -132,6 +164,8 @@ impl hooks::World for WorldHooks {
         let Some(world) = self.world() else { return };
         if let Some(Machine::Server(id)) = here() {
             world.recorder().voted(id, history::term(term, candidate));
+            // The vote must be on the disk already, whether or not the power fails now.
+            world.record_log(id);
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use madsim::task::NodeId;
-use ringfence_consensus::{Consensus as _, Member, Membership as _};
+use ringfence_consensus::{Consensus as _, Membership as _};
 use ringfence_core::levels::LEVEL_TREE;
 use ringfence_probes::{hit, hooks::Happening, marks, plant};
 use ringfence_raft::{DataPlace, MemoryDisk, Node};
@@ -21,7 +21,7 @@ use super::{
     state::ServerMachine,
 };
 use crate::{
-    history::{self, Condition},
+    history::{self, Condition, Failure, Level},
     schedule::Kept,
 };
 
@@ -59,19 +59,13 @@ impl World {
 
     /// Makes a server support this feature level from its next start on.
     pub fn upgrade(&self, id: u64, level: u32) {
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.level = server.level.max(level);
-        }
+        self.server(id, |server| server.level = server.level.max(level));
     }
 
     /// Starts a new server that waits to be added to the cluster, and returns its id.
     #[must_use]
     pub fn new_server(&self) -> u64 {
-        let id = {
-            let mut inner = self.inner();
-            inner.next_server += 1;
-            inner.next_server - 1
-        };
+        let id = self.inner().servers.len() as u64 + 1;
         self.add_server(id, true);
         id
     }
@@ -96,12 +90,6 @@ impl World {
         inner.servers.get(&leader).filter(|server| server.up).map(|_| leader)
     }
 
-    /// Returns the description, with addresses, by which a server is added to the cluster.
-    #[must_use]
-    pub fn member(&self, id: u64) -> Member {
-        member(id)
-    }
-
     /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if the
     /// server was already down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
@@ -119,9 +107,7 @@ impl World {
             Kept::Writes(writes) => disk.crash_keeping(writes as usize),
             Kept::All => disk.crash_keeping(usize::MAX),
         }
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.off = true;
-        }
+        self.server(id, |server| server.off = true);
         self.ended(id, None);
         self.record_log(id);
         true
@@ -130,19 +116,15 @@ impl World {
     /// Marks the server as allowed to exit with an error until it starts on a working disk,
     /// because its disk fails or is full.
     pub fn excuse(&self, id: u64) {
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.excused = true;
-        }
+        self.server(id, |server| server.excused = true);
     }
 
     /// Corrupts a record of a server's log, after which the server is allowed to refuse to start.
     /// Returns false if there is no such record.
     pub fn rot(&self, id: u64, index: u64) -> bool {
-        let mut inner = self.inner();
-        let Some(server) = inner.servers.get_mut(&id) else { return false };
-        let rotten = server.disk.damage(index);
-        server.rotten |= rotten;
-        rotten
+        let is_rotten = self.disk(id).is_some_and(|disk| disk.damage(index));
+        self.server(id, |server| server.rotten |= is_rotten);
+        is_rotten
     }
 
     /// Starts a server from its disk. Returns false if the server is already running or is retired.
@@ -164,7 +146,8 @@ impl World {
             server.stop = Some(stop);
             (node, server.life, self.settings(id, server), stopped)
         };
-        self.recorder().level(id, settings.node.level);
+        let level = Level { at: self.recorder().now(), server: id, level: settings.node.level };
+        self.recorder().add(|history| history.levels.push(level));
         if life > 1 {
             self.shared.handle.restart(node);
         }
@@ -207,7 +190,6 @@ impl World {
         node.map(|node| self.halt(machine, node, paused)).is_some()
     }
 
-    /// Returns true if a client's machine is on.
     #[must_use]
     pub fn is_client_on(&self, client: u32) -> bool {
         let node = self.inner().machines.get(&Machine::Client(client)).copied();
@@ -241,12 +223,8 @@ impl World {
     /// Stops a server gracefully, and waits up to 30 s. Returns false if the server is down or
     /// paused.
     pub async fn stop(&self, id: u64) -> bool {
-        let stop = {
-            let mut inner = self.inner();
-            let server = inner.servers.get_mut(&id).filter(|server| server.up && !server.paused);
-            server.and_then(|server| server.stop.take())
-        };
-        let Some(stop) = stop else { return false };
+        let stop = self.server(id, |server| server.stop.take_if(|_| server.up && !server.paused));
+        let Some(stop) = stop.flatten() else { return false };
         let (done, finished) = oneshot::channel();
         if stop.send(done).is_err() {
             return false;
@@ -265,10 +243,8 @@ impl World {
         // Yield briefly, since madsim drops a killed machine's tasks only when they are next
         // scheduled.
         tokio::time::sleep(Duration::from_millis(1)).await;
-        let mut inner = self.inner();
-        let servers = std::mem::take(&mut inner.servers);
-        inner.listeners.clear();
-        drop(inner);
+        let servers = std::mem::take(&mut self.inner().servers);
+        self.inner().listeners.clear();
         drop(servers);
     }
 
@@ -312,16 +288,11 @@ impl World {
 
     /// Cleans up after a server has stopped.
     fn ended(&self, id: u64, failure: Option<String>) {
-        let (node, _held) = {
-            let mut inner = self.inner();
-            let node = inner.machines.get(&Machine::Server(id)).copied();
-            let Some(server) = inner.servers.get_mut(&id) else { return };
-            server.up = false;
-            server.paused = false;
-            server.stop = None;
-            server.failure = failure;
-            (node, (server.service.take(), server.node.take(), server.replica.take()))
-        };
+        let _held = self.server(id, |server| {
+            (server.up, server.paused, server.stop, server.failure) = (false, false, None, failure);
+            (server.service.take(), server.node.take(), server.replica.take())
+        });
+        let node = self.inner().machines.get(&Machine::Server(id)).copied();
         self.record_unready(id);
         self.recorder().condition(Condition::Down(Machine::Server(id)));
         if let Some(node) = node {
@@ -377,16 +348,10 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     };
     world.register_serving(id, &server, level);
     world.record_accepted_disk(id);
-    let stopping = async {
-        match stop.await {
-            Ok(done) => done,
-            Err(_) => std::future::pending().await,
-        }
-    };
     tokio::select! {
         biased;
         failure = server.failed() => world.exited(id, Some(failure.message)),
-        done = stopping => {
+        Ok(done) = stop => {
             world.record_unready(id);
             server.stop().await;
             world.exited(id, None);
@@ -405,15 +370,8 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
         if seen.is_me {
             assert!(!server.node().is_apart(), "server {id} leads before it takes part");
             world.recorder().begins_to_lead(id, term);
-            let newer = {
-                let mut inner = world.inner();
-                let newer = term > inner.led.0;
-                if newer {
-                    inner.led = (term, id);
-                }
-                newer
-            };
-            if newer {
+            if term > world.inner().led.0 {
+                world.inner().led = (term, id);
                 world.emit(id, Happening::Led);
             }
         }
@@ -430,9 +388,9 @@ impl World {
     fn exited(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {
-            let excused =
-                self.inner().servers.get(&id).is_some_and(|server| server.excused || server.rotten || server.damaged);
-            self.recorder().failed(id, why.clone(), excused);
+            let excused = self.server(id, |server| server.excused || server.rotten || server.damaged) == Some(true);
+            let failure = Failure { at: self.recorder().now(), server: id, why: why.clone(), excused };
+            self.recorder().add(|history| history.failures.push(failure));
         }
         if let Some(disk) = self.disk(id) {
             disk.crash_keeping(usize::MAX);

@@ -6,7 +6,10 @@ use ringfence_raft::read_log;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Setup, World};
-use crate::history::{self, Log};
+use crate::history::{self, Decision, Log};
+
+/// Reading all disks takes long, so only one commit in this many is recorded.
+const COMMITS_PER_SAMPLE: u64 = 3;
 
 impl World {
     /// Records the durable contents of every disk.
@@ -14,6 +17,23 @@ impl World {
         for id in self.servers() {
             self.record_log(id);
         }
+    }
+
+    /// Records which disks have synced an entry that `server` is the first to apply. A disk that
+    /// was damaged or replaced may have had it.
+    pub(super) fn record_commit(&self, server: u64, index: u64) {
+        if self.plan().real_disks.is_some() || index % COMMITS_PER_SAMPLE != 1 {
+            return;
+        }
+        let was_lost = |id| self.recorder().read(|history| history.lost_disks.iter().any(|(lost, _)| *lost == id));
+        let has_synced = |disk| read_log::durable(disk).0.last().is_some_and(|(last, _)| *last >= index);
+        let inner = self.inner();
+        let supporters = inner.servers.iter().filter(|(id, machine)| {
+            machine.damaged || machine.setup != Setup::Member || was_lost(**id) || has_synced(&machine.disk)
+        });
+        let supporters = supporters.map(|(id, _)| *id).collect();
+        let decision = Decision { server, at: self.recorder().now(), index, began: None, supporters };
+        self.recorder().add(|history| history.decisions.push(decision));
     }
 
     /// Records the durable contents of a server's disk, unless the disk is damaged or belongs to

@@ -11,7 +11,7 @@ use ringfence_raft::{
 };
 use ringfence_server::config::Settings;
 
-use super::{Kept, Setup, World, addresses::member, setup::RESTORED, state::ServerMachine};
+use super::{Kept, Setup, World, addresses::member, setup::RESTORED};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -19,16 +19,13 @@ impl World {
     /// Ends a server's process, and sets the configuration for its next start.
     pub fn reconfigure(&self, id: u64, setup: Setup) {
         self.kill(id, Kept::All);
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.setup = setup;
-        }
+        self.server(id, |server| server.setup = setup);
     }
 
-    /// Empties a server's disk. At its next start, the server belongs to the world's own cluster
-    /// again.
-    pub fn reset(&self, id: u64) {
+    /// Empties a server's disk, and sets the configuration for its next start.
+    pub fn reset(&self, id: u64, setup: Setup) {
         self.lose_disk(id);
-        self.reconfigure(id, Setup::Member);
+        self.reconfigure(id, setup);
     }
 
     pub(super) fn is_twin(&self, id: u64) -> bool {
@@ -47,12 +44,18 @@ impl World {
         })
     }
 
+    /// Returns true between the two steps of a change of voters.
+    pub fn is_between_voters(&self) -> bool {
+        self.recorder().read(|history| {
+            history.voters.iter().max_by_key(|voters| voters.index).is_some_and(|voters| voters.groups.len() > 1)
+        })
+    }
+
     /// Empties a server's disk, and makes the server bootstrap a new cluster that no other machine
     /// can reach. Returns true once that cluster has its instance id, and false if `gives_up`
     /// returns true first.
     pub async fn found_twin(&self, id: u64, gives_up: impl Fn() -> bool) -> bool {
-        self.lose_disk(id);
-        self.reconfigure(id, Setup::HiddenTwin);
+        self.reset(id, Setup::HiddenTwin);
         let mut was_founded = false;
         while !gives_up() && !self.is_retired(id) {
             self.boot(id);
@@ -69,13 +72,9 @@ impl World {
 
     /// Ends a server's process, and restores a backup onto a new disk, as `ringfenced restore`
     /// does. The new cluster has another name, and these members.
-    ///
-    /// # Errors
-    /// The backup or the revision jump is invalid.
     pub fn restore(&self, id: u64, backup: &[u8], jump: u64, members: &[u64]) -> Result<(), String> {
         self.recorder().break_assumptions();
-        self.lose_disk(id);
-        self.reconfigure(id, Setup::Restored { joins: false });
+        self.reset(id, Setup::Restored { joins: false });
         let (header, saved) = ringfence_codec::backup::read(backup).map_err(|error| error.to_string())?;
         let origin = restored::origin("backup", &header, &saved);
         let mut state = saved.restored_from_backup(jump).map_err(|error| error.to_string())?;
@@ -98,8 +97,7 @@ impl World {
 
     /// Cuts a server's power, and gives it a disk that [`World::take_disk`] has returned.
     pub fn return_disk(&self, id: u64, taken: &MemoryDisk, setup: Setup) {
-        self.lose_disk(id);
-        self.reconfigure(id, setup);
+        self.reset(id, setup);
         if let Some(disk) = self.disk(id) {
             disk.roll_back_to(taken);
         }
@@ -129,11 +127,11 @@ impl World {
     /// for readmission, the disk counts as lost. Otherwise the log is sampled, and the checkers
     /// require the disk to hold all of the server's earlier votes and entries.
     pub(super) fn record_accepted_disk(&self, id: u64) {
-        let was_damaged = self.inner().servers.get_mut(&id).is_some_and(|server| std::mem::take(&mut server.damaged));
+        let was_damaged = self.server(id, |server| std::mem::take(&mut server.damaged));
         match was_damaged {
-            true if self.takes_part(id) => self.record_log(id),
-            true => self.recorder().lost_disk(id),
-            false => {}
+            Some(true) if self.takes_part(id) => self.record_log(id),
+            Some(true) => self.recorder().lost_disk(id),
+            _ => {}
         }
     }
 
@@ -149,16 +147,13 @@ impl World {
     /// Makes a server's state diverge: along with its next entry, the server writes a key that no
     /// other replica has.
     pub fn misapply(&self, id: u64) {
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.misapplies = true;
-        }
+        self.server(id, |server| server.misapplies = true);
     }
 
     /// Makes the change that [`World::misapply`] has asked for.
     pub(super) fn misapply_if_due(&self, id: u64) {
-        let due =
-            |server: &mut ServerMachine| server.replica.clone().filter(|_| std::mem::take(&mut server.misapplies));
-        let Some(replica) = self.inner().servers.get_mut(&id).and_then(due) else { return };
+        let due = self.server(id, |server| server.replica.clone().filter(|_| std::mem::take(&mut server.misapplies)));
+        let Some(replica) = due.flatten() else { return };
         self.recorder().break_assumptions();
         let (index, mut state) = replica.state();
         let rules = state.read(&InForce).unwrap_or_default().rules;

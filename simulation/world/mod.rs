@@ -51,7 +51,7 @@ mod setup;
 mod state;
 
 pub use crate::{history::Machine, schedule::Kept};
-pub use addresses::{redis_address, zookeeper_address};
+pub use addresses::{member, redis_address, zookeeper_address};
 pub use clients::{client, endpoint, status, until};
 pub use direct_calls::Unanswered;
 pub use fates::{Disturbance, MessageFaults, Odds, Trouble};

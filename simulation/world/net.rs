@@ -16,12 +16,8 @@ impl World {
         };
         let changed = if up { inner.net.cut.remove(&(from, to)) } else { inner.net.cut.insert((from, to)) };
         if changed {
-            let net = NetSim::current();
-            if up {
-                net.unclog_link(one, other)
-            } else {
-                net.clog_link(one, other)
-            }
+            let set = if up { NetSim::unclog_link } else { NetSim::clog_link };
+            set(&NetSim::current(), one, other);
             let condition = if up { Condition::Mended } else { Condition::Cut };
             self.recorder().condition(condition(from, to));
         }
@@ -81,7 +77,9 @@ impl World {
         let net = &self.inner().net;
         let (late, lossy) = net.weather();
         self.recorder().weather(late, lossy);
-        self.recorder().client_trouble(net.faults.clients != Odds::default() || !net.disturbances.is_empty());
+        let has_trouble = net.faults.clients != Odds::default() || !net.disturbances.is_empty();
+        let now = self.recorder().now();
+        self.recorder().add(|history| history.client_trouble.push((now, has_trouble)));
     }
 
     /// Sets the message faults from now on.
@@ -111,16 +109,11 @@ impl World {
 
     /// Repairs all links, and lets all messages arrive.
     pub fn heal_network(&self) {
-        let (cut, slow) = {
-            let inner = self.inner();
-            (inner.net.cut.clone(), inner.net.slow.clone())
-        };
+        let cut = self.inner().net.cut.clone();
         for (from, to) in cut {
             self.link(from, to, true);
         }
-        for (from, to) in slow.into_keys() {
-            self.slow_link(from, to, Duration::ZERO);
-        }
+        self.inner().net.slow.clear();
         self.inner().net.narrow.clear();
         self.inner().net.disturbances.clear();
         self.messages(MessageFaults::default());

@@ -78,7 +78,12 @@ impl Observer for ReplicaObserver {
             let news = entry(outcome, effects);
             let is_alive = |(id, _): &&(u64, u64)| state.read(&Session(SessionId(*id))).is_ok();
             let alive = news.opened.iter().filter(is_alive).copied().collect();
-            recorder.entry(index, Entry { clock_ms: Some(stats.clock_ms), alive, ..news });
+            let remaining = |id: &u64| Some((*id, state.read(&Session(SessionId(*id))).ok()?.remaining_ms));
+            let touched = news.opened.iter().map(|(id, _)| id).chain(&news.renewed);
+            let remaining_ms = touched.filter_map(remaining).collect();
+            let (clock_ms, next_deadline_ms) = (Some(stats.clock_ms), stats.next_deadline_ms);
+            recorder.entry(index, Entry { clock_ms, alive, remaining_ms, next_deadline_ms, ..news });
+            self.world.record_commit(self.server, index);
             if self.world.plan().redis {
                 self.world.inner().redis_keys.follow(recorder, index, outcome, &state);
             }
@@ -154,10 +159,9 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
         attached: effects.attached,
         needed: needed.max(),
         level: outcome.level,
-        alive: Vec::new(),
-        clock_ms: None,
         stamp_ms: effects.stamp_ms,
         versions: versions.into_iter().filter(|version| !version.deleted).collect(),
+        ..Entry::default()
     }
 }
 

@@ -6,7 +6,6 @@ use ringfence_core::levels::LEVEL_NEWEST;
 
 use crate::techniques::Technique;
 
-/// The configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The number of servers that form the initial cluster. Their ids count from 1.
@@ -25,9 +24,7 @@ pub struct Plan {
     pub keep_entries: u64,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// The shortest election timeout.
     pub election_timeout_ms_min: u64,
-    /// The longest election timeout.
     pub election_timeout_ms_max: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_time: Duration,

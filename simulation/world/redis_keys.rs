@@ -34,7 +34,8 @@ impl RedisKeys {
         for found in state.keys_in(&Span::Prefix(format!("{DATABASE}{PREFIX}").into())) {
             let Some(key) = name(found.key) else { continue };
             let end_ms = state.read(&EndOf(Bytes::copy_from_slice(found.key))).ok().flatten().unwrap_or(u64::MAX);
-            let stored = Stored { value: decode(found.value), end_ms, token: found.create_revision };
+            let value = numbers(found.value).map_or_else(|| Value::Text(text(found.value)), Value::Numbers);
+            let stored = Stored { value, end_ms, token: found.create_revision };
             if self.0.insert(key.clone(), stored.clone()).as_ref() != Some(&stored) {
                 record(key, Some(stored));
             }
@@ -46,11 +47,7 @@ fn name(key: &[u8]) -> Option<String> {
     key.strip_prefix(DATABASE.as_bytes()).map(text)
 }
 
-/// Decodes a value. Anything but a hash of counters or a sorted set counts as a string.
-fn decode(stored: &[u8]) -> Value {
-    numbers(stored).map_or_else(|| Value::Text(text(stored)), Value::Numbers)
-}
-
+/// Decodes a hash of counters or a sorted set. Anything else counts as a string.
 fn numbers(stored: &[u8]) -> Option<BTreeMap<String, u64>> {
     let (kind, mut rest) = stored.strip_prefix(MAGIC)?.split_first()?;
     let mut numbers = BTreeMap::new();

@@ -23,7 +23,7 @@ impl World {
         let call = CALLS.iter().find(|(call, _)| *call == path);
         if let Some(request) = call.and_then(|(_, encode)| encode(message)) {
             let used = Api::get().used(path, &request);
-            self.recorder().used(used);
+            self.recorder().add(|history| history.used.extend(used));
         }
     }
 }

@@ -50,11 +50,9 @@ pub(super) struct Inner {
     pub(super) states: FirstStates,
     pub(super) redis_keys: RedisKeys,
     pub(super) state_bytes_max: Option<u64>,
-    pub(super) next_server: u64,
     pub(super) gone: BTreeSet<u64>,
 }
 
-/// A server's machine.
 #[derive(Default)]
 pub(super) struct ServerMachine {
     pub(super) disk: MemoryDisk,
@@ -138,14 +136,13 @@ impl World {
             states: FirstStates::default(),
             redis_keys: RedisKeys::default(),
             state_bytes_max: None,
-            next_server: u64::from(plan.servers) + 1,
             gone: BTreeSet::new(),
         };
         let shared = Shared { plan: plan.clone(), handle, recorder, inner: Mutex::new(inner) };
         Self { shared: Arc::new(shared) }
     }
 
-    pub(super) fn add_machine(&self, machine: Machine, name: String, ip: Ipv4Addr) -> NodeId {
+    pub(super) fn add_machine(&self, machine: Machine, name: String, ip: Ipv4Addr) {
         let node = self.shared.handle.create_node().name(name).ip(ip.into()).build().id();
         let mut inner = self.inner();
         // Each clock starts at a different reading, which exposes code that compares the clocks of
@@ -154,11 +151,15 @@ impl World {
         inner.drift.insert(machine, begin);
         inner.machines.insert(machine, node);
         MACHINES.with_borrow_mut(|machines| machines.insert(node, machine));
-        node
     }
 
     pub(super) fn inner(&self) -> MutexGuard<'_, Inner> {
         self.shared.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads or changes a server's machine. Returns `None` if there is no such server.
+    pub(super) fn server<T>(&self, id: u64, with: impl FnOnce(&mut ServerMachine) -> T) -> Option<T> {
+        self.inner().servers.get_mut(&id).map(with)
     }
 
     /// Servers that exist now: founding and new ones, up or down, but not retired ones.
@@ -203,7 +204,10 @@ impl World {
     /// Sets the drift of a machine's clock from now on, in parts per million of true time. A
     /// negative value slows the clock.
     pub fn drift(&self, machine: Machine, ppm: i64) {
-        self.recorder().drift(ppm.unsigned_abs(), ppm.unsigned_abs() <= DRIFT_ALLOWANCE_PPM);
+        self.recorder().add(|history| {
+            history.drift_ppm_max = history.drift_ppm_max.max(ppm.unsigned_abs());
+            history.clocks_within_allowance = history.drift_ppm_max <= DRIFT_ALLOWANCE_PPM;
+        });
         let now = self.recorder().now();
         let mut inner = self.inner();
         let local = inner.drift.get(&machine).map_or(now, |drift| drift.local_ns(now));
@@ -212,9 +216,6 @@ impl World {
 
     /// Creates a client that knows these servers. Create and use it only on a client's machine; see
     /// [`World::spawn_on_client`].
-    ///
-    /// # Errors
-    /// The client can't be built.
     pub fn client(&self, servers: &[u64], deadline: Duration) -> Result<Client, String> {
         client(servers, deadline)
     }
@@ -235,18 +236,6 @@ impl World {
         };
         // With a box, rustc doesn't compile madsim's task code again for each caller.
         node.spawn(futures::FutureExt::boxed(work))
-    }
-
-    /// Runs `work` on a client's machine, and waits for it.
-    ///
-    /// # Errors
-    /// The work failed or panicked.
-    pub async fn on_client<F, T>(&self, machine: u32, work: F) -> Result<T, String>
-    where
-        F: Future<Output = Result<T, String>> + Send + 'static,
-        T: Send + 'static,
-    {
-        self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 
     /// Lets the state grow by at most `spare_bytes` from its present size. `None` lifts the limit.

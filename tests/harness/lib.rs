@@ -1,7 +1,7 @@
 //! The harness for tests of the real programs, over real sockets and real disks.
 //!
 //! [`TestCluster`] starts the members, and [`raw`] calls them as a generated gRPC client would.
-//! [`load`] keeps clients busy during faults, and checks the history of their calls with the
+//! `load` keeps clients busy during faults, and checks the history of their calls with the
 //! simulation's checkers. [`overload`] and [`snapshots`] are larger workloads that tests and
 //! benchmarks share.
 //!
@@ -13,8 +13,8 @@ pub mod apart;
 pub mod binaries;
 pub mod cli;
 pub mod etcd;
-mod history_check;
 pub mod http;
+#[cfg(feature = "load")]
 pub mod load;
 pub mod overload;
 pub mod raw;

@@ -11,14 +11,15 @@ use std::{
 };
 
 use ringfence_client::{Client, GetOptions, Kv, LockGuard, Op, Txn, WatchItem, WatchOptions};
+pub use ringfence_simulation::history::{Action, Answer, ClientId, Ended, Mode};
 use ringfence_simulation::{
-    history::{Action, Answer, ClientId, Ended, Mode, Recorder, Told, Version},
+    checkers,
+    history::{History, Recorder, Told, Version},
     watched_log::{self, ByRevision, Change},
     workload::{ended, whole_keyspace},
 };
 use tokio::task::JoinHandle;
 
-use super::history_check::check_history;
 use crate::{
     TestCluster,
     raw::text,
@@ -123,6 +124,13 @@ impl Load {
         check_history(&recorder.finish());
         test_cluster.settle().await;
     }
+}
+
+/// Runs all checkers on a history, and panics if a guarantee was violated.
+fn check_history(history: &History) {
+    let broken = checkers::check(history).broken;
+    let all: Vec<String> = broken.iter().map(|broken| format!("{}: {}", broken.checker, broken.what)).collect();
+    assert!(all.is_empty(), "{}", all.join("\n"));
 }
 
 fn connect(endpoints: &[String]) -> Client {

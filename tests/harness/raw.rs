@@ -11,7 +11,6 @@ use ringfence_proto::v1::{
     lock_client::LockClient, pipeline_client::PipelineClient, session_client::SessionClient, txn_op,
     watch_client::WatchClient,
 };
-use ringfence_simulation::history::Version;
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -19,6 +18,15 @@ use tonic::{
 use tonic_types::StatusExt;
 
 use super::wait::poll;
+
+/// One change of a key.
+#[derive(Debug)]
+pub struct Version {
+    /// The revision of the change.
+    pub revision: u64,
+    /// The new value, or `None` if the key was deleted.
+    pub value: Option<String>,
+}
 
 /// Clients for all services of one node, on one connection.
 #[derive(Clone, Debug)]
@@ -112,7 +120,7 @@ impl Raw {
         let version = |version: ringfence_proto::v1::KeyVersion| {
             let kv = version.kv.unwrap_or_default();
             let value = (!version.deleted).then(|| text(&kv.value));
-            Version { revision: kv.mod_revision, key: text(&kv.key), value }
+            Version { revision: kv.mod_revision, value }
         };
         Ok(answer.versions.into_iter().rev().map(version).collect())
     }

@@ -1,7 +1,7 @@
 //! A cluster of real processes for one test.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ops::{Deref, DerefMut},
     path::Path,
 };
@@ -9,11 +9,9 @@ use std::{
 use ringfence_client::Client;
 use ringfence_cluster::{Builder, Cluster, Node};
 use ringfence_proto::v1::MemberStatus;
-use ringfence_simulation::history::{Applied, Recorder};
 
 use super::{
     binaries,
-    history_check::check_history,
     raw::Raw,
     tls,
     wait::{poll, until},
@@ -193,23 +191,22 @@ impl TestCluster {
     /// equal. No client may be writing, and no session may be open.
     ///
     /// # Panics
-    /// If the members never reach the same log index, or their states differ.
+    /// If the members never reach the same log index, their states differ, or one goes back.
     pub async fn settle(&self) {
-        // Use a constant clock, because the order of the status reports doesn't matter here.
-        let recorder = Recorder::new(|| 0);
+        let (mut states, mut positions) = (BTreeMap::new(), BTreeMap::new());
         until("all members to have applied the same entries", async || {
             let mut indexes = BTreeSet::new();
-            for server in self.ids() {
-                let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
-                let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
-                // The test can't see the entries that a member applied between two status reports,
-                // so record the jump as if the member had installed a snapshot.
-                recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
+            for id in self.ids() {
+                let status = self.raw(id).status().await.map_err(|status| format!("{status:?}"))?;
+                let (index, revision) = (status.applied_index, status.revision);
+                let state = (status.state_hash, revision);
+                let (first, expected) = *states.entry(index).or_insert((id, state));
+                assert_eq!(state, expected, "the hashes and revisions of members {id} and {first} after entry {index}");
+                let before = positions.insert(id, (index, revision)).unwrap_or((0, 0));
+                assert!(index >= before.0, "member {id} went back from entry {} to {index}", before.0);
+                assert!(revision >= before.1, "member {id} went back from revision {} to {revision}", before.1);
                 indexes.insert(index);
             }
-            // Also check the reports collected so far: any two with the same log index must have
-            // the same state.
-            recorder.read(check_history);
             if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
         })
         .await;

@@ -19,6 +19,9 @@ const FILE_LINES_MAX: usize = 450;
 /// Maximum lines of code in a function, from its signature to its closing brace, so that each
 /// function does one thing. Blank lines and comments don't count.
 const FUNCTION_LINES_MAX: usize = 90;
+/// Maximum lines in the engine that switch code off or change a constant under madsim. The
+/// simulation can't find a mistake in code that it doesn't run.
+const SWITCHES_MAX: usize = 16;
 
 /// The files and folders that are allowed at the repository's top level, apart from those that git
 /// ignores.
@@ -99,6 +102,18 @@ fn nothing_forbidden_stays() {
         })
     });
     none_of(found, "These words don't stay in the code.");
+}
+
+#[test]
+fn the_simulation_runs_the_engine_that_ships() {
+    let all = sources();
+    let switches = all.iter().filter(|source| source.path.starts_with("src/engine/")).flat_map(|source| {
+        let lines = (1..).zip(source.text.lines());
+        let switched = lines.filter(|(_, line)| line.contains("not(madsim)") || line.contains("cfg!(madsim)"));
+        switched.map(|(number, _): (usize, _)| format!("{}:{number}", source.path))
+    });
+    let switches: Vec<String> = switches.collect();
+    assert!(switches.len() <= SWITCHES_MAX, "Replace only sockets, files and threads in the simulation: {switches:#?}");
 }
 
 #[test]

@@ -38,8 +38,6 @@ mod tests {
         history::{coordination::LimitedHold, *},
     };
 
-    const MS: Time = 1_000_000;
-
     /// Builds a history in which the log grants a lock at 100 ms. The holder learns of the grant at
     /// 150 ms, and has a limit of 1 s.
     fn held(valid_ms: u64, interrupted_ms: u64, renewed_ms: u64) -> History {

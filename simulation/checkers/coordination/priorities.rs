@@ -3,10 +3,9 @@
 
 use crate::{
     checkers::{Findings, facts::Facts},
-    history::{Time, coordination::Leading},
+    history::{SECOND, Time, coordination::Leading},
 };
 
-const SECOND: Time = 1_000_000_000;
 /// The best candidate must be the leader for at least this long at the end of the calm period that
 /// follows the faults.
 const STAYS_FOR: Time = 10 * SECOND;

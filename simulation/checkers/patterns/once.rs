@@ -48,10 +48,8 @@ mod tests {
     /// Builds a history in which the run's state key is set to each of `values` in turn, at the
     /// times 10, 20 and so on.
     fn marked(values: &[Option<&str>], notes: Vec<(u64, u64, Note)>) -> History {
-        let mut history = noted(notes);
         let entries = (1..).zip(values).map(|(nth, value)| (nth * 10, changes(&[version(nth, "r~once", *value)])));
-        log(&mut history, entries.collect());
-        history
+        logged(noted(notes), entries.collect())
     }
 
     #[test]

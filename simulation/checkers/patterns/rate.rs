@@ -6,10 +6,11 @@ use crate::{
         Findings,
         facts::{Facts, time},
     },
-    history::patterns::{Note, Noted},
+    history::{
+        SECOND,
+        patterns::{Note, Noted},
+    },
 };
-
-const SECOND: u64 = 1_000_000_000;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     // Track the worst period that ends now, which is the period whose calls exceed the rate by the

@@ -160,7 +160,7 @@ mod tests {
             key: step.to_string(),
         };
         let notes = effects.iter().map(|step| Note::Effect(call(*step))).chain(request);
-        let mut history = noted((from..).zip(notes).map(|(at, note)| (at, 1, note)));
+        let history = noted((from..).zip(notes).map(|(at, note)| (at, 1, note)));
         let done = format!("{{{ended}}}");
         let entries = vec![
             (1, claims("s", 1, 1, Mode::Exclusive, true)),
@@ -169,8 +169,7 @@ mod tests {
             (10, changes(&[version(4, "fleet~saga/run/07/a", Some(r#"{"data":[]}"#))])),
             (50, changes(&[version(5, "fleet~saga/done/a", Some(&done))])),
         ];
-        log(&mut history, entries);
-        history
+        logged(history, entries)
     }
 
     #[test]

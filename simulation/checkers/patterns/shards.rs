@@ -49,9 +49,8 @@ mod tests {
     #[test]
     fn work_outside_of_ownership_is_rejected() {
         let working = |at| {
-            let mut history = noted([(at, 1, Note::Working { lock: "s".into(), token: 5 })]);
-            log(&mut history, vec![(10, moves(&[("s", 1, 5)], &[])), (20, moves(&[("s", 2, 6)], &[("s", 1, 5)]))]);
-            history
+            let history = noted([(at, 1, Note::Working { lock: "s".into(), token: 5 })]);
+            logged(history, vec![(10, moves(&[("s", 1, 5)], &[])), (20, moves(&[("s", 2, 6)], &[("s", 1, 5)]))])
         };
         accepts(check, &working(15));
         rejects(check, &working(9), "wasn't granted");

@@ -84,13 +84,11 @@ mod tests {
     /// Builds a history that stores these events, each given as a key and its data. If the data is
     /// 0, the key is deleted instead.
     fn stored(events: &[(&str, u64)]) -> History {
-        let mut history = noted([(9, 1, Note::Appended { stream: "in".into(), version: 1, data: 7 })]);
         let entries = (1..).zip(events).map(|(at, (key, data))| {
             let value = (*data > 0).then(|| format!(r#"{{"data":{data}}}"#));
             (at, changes(&[version(at, &format!("fleet~stream/of/{key}"), value.as_deref())]))
         });
-        log(&mut history, entries.collect());
-        history
+        logged(noted([(9, 1, Note::Appended { stream: "in".into(), version: 1, data: 7 })]), entries.collect())
     }
 
     #[test]

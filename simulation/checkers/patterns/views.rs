@@ -36,13 +36,12 @@ mod tests {
     #[test]
     fn wrong_contents_and_older_revisions_are_rejected() {
         let viewed = |looks: &[(u64, u64, Option<u64>)]| {
-            let mut history = noted(looks.iter().map(|&(revision, awaited, value)| {
+            let history = noted(looks.iter().map(|&(revision, awaited, value)| {
                 let values = value.map(|value| ("a".to_owned(), value)).into_iter().collect();
                 (9, 1, Note::Viewed { revision, awaited, values })
             }));
             let versions = [version(1, "viewed/a", Some("7  ")), version(2, "viewed/a", Some("junk"))];
-            log(&mut history, vec![(1, changes(&versions))]);
-            history
+            logged(history, vec![(1, changes(&versions))])
         };
         accepts(check, &viewed(&[(0, 0, None), (1, 1, Some(7)), (2, 0, None)]));
         rejects(check, &viewed(&[(1, 0, None)]), "the state was");

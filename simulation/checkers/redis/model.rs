@@ -98,17 +98,11 @@ fn number(number: u64) -> Reply {
 }
 
 fn text(key: Option<&Stored>) -> Option<&String> {
-    match &key?.value {
-        Value::Text(text) => Some(text),
-        Value::Numbers(_) => None,
-    }
+    if let Value::Text(text) = &key?.value { Some(text) } else { None }
 }
 
 fn numbers(key: Option<&Stored>) -> Option<&BTreeMap<String, u64>> {
-    match &key?.value {
-        Value::Numbers(numbers) => Some(numbers),
-        Value::Text(_) => None,
-    }
+    if let Value::Numbers(numbers) = &key?.value { Some(numbers) } else { None }
 }
 
 fn field(key: Option<&Stored>, holder: &str) -> Option<u64> {

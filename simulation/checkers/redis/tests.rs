@@ -6,12 +6,11 @@ use super::{expiry, linearizable, messages, owners, scripts, tokens};
 use crate::{
     checkers::hand::{accepts, calls, log, rejects, version},
     history::{
-        Entry, History, Time,
+        Entry, History, MS, Time,
         redis::{Belief, Call, Command, KeyState, Outcome, Reply, Stored, Subscription, Tally, Value},
     },
 };
 
-const MS: Time = 1_000_000;
 const KEY: &str = "sim:k";
 
 /// Builds a history with an entry every 100 ms for 10 s, in which the state's clock equals true

@@ -3,7 +3,7 @@
 //!
 //! The bounds hold even during faults. A late notification is excused only by a fault in the
 //! caller's machine or network links. If the caller uses only one server, a fault in that server is
-//! an excuse too.
+//! an excuse too. Until the first fault, every waiter learns of its grant within half a second.
 
 #[cfg(test)]
 mod tests;
@@ -63,12 +63,14 @@ fn late_grant(
     applied: &[&Applied],
     (lock, session): (&str, u64),
 ) -> Option<(Time, String)> {
-    if wait.until - wait.from < MOVE_MAX.min(CLAIM_MAX) {
+    if wait.until - wait.from < NOTICE_MAX {
         return None;
     }
     let (index, token, claim) = awaited_claim(facts, wait, (lock, session))?;
     let decided = facts.applied_at(index)?;
+    let soon = decided + NOTICE_MAX + 2 * weather.delay(decided, wait.until);
     let due = match wait.server {
+        _ if soon < facts.history.calm_until => soon,
         Some(_) => {
             let known = applied.iter().find(|applied| applied.index >= index)?.at;
             (known + NOTICE_MAX).max(wait.from + CLAIM_MAX)

@@ -28,6 +28,7 @@ fn a_late_notification_of_a_grant_is_rejected() {
     rejects(check, &granted(Some(1), 13), "wasn't told");
     accepts(check, &granted(None, 22));
     rejects(check, &granted(None, 23), "wasn't told");
+    rejects(check, &History { calm_until: 20 * SECOND, ..granted(None, 13) }, "wasn't told");
     // The caller's only server never applies the grant, so no notification is due.
     accepts(check, &granted(Some(2), 30));
 }

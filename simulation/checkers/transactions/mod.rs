@@ -136,7 +136,7 @@ fn check_call(
     findings: &mut Findings,
 ) {
     let TxnCall { call, txn, reply } = txn_call;
-    let at = facts.made_in.get(&revision).map_or(call.end, |index| facts.shown_at(*index));
+    let at = facts.made_at(revision).unwrap_or(call.end);
     if let Ended::Refused(why) = &call.ended {
         return findings.broken(at, format!("refused ({why}), and done in revision {revision}: {}", say(call)));
     }

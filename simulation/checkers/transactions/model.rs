@@ -10,8 +10,8 @@ use ringfence_core::{
 };
 
 use super::ends::Ends;
+use crate::history::text;
 
-/// All keys.
 pub(super) type Keys = BTreeMap<Bytes, KeyVersion>;
 /// The keys that a revision changed, each with its new version, or with `None` if the key was
 /// deleted.
@@ -282,11 +282,9 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
     ))
 }
 
-/// Describes a version for a report.
 fn describe(version: Option<&KeyVersion>) -> String {
     let Some(version) = version else { return "nothing".to_owned() };
     let KeyVersion { key, value, create_revision, mod_revision, version, session, claim, .. } = version;
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let session = session.map(|session| format!(", of session {}", session.0)).unwrap_or_default();
     let claim = if *claim { ", a claim" } else { "" };
     let (key, value) = (text(key), text(value));

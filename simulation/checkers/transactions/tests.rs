@@ -19,7 +19,6 @@ fn kept(key: &str, value: &str, made: u64, written: u64, version: u64) -> KeyVer
 }
 
 fn entry(versions: &[KeyVersion]) -> Entry {
-    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let changes = versions.iter().map(|kept| version(kept.mod_revision, &text(&kept.key), Some(&text(&kept.value))));
     Entry { changes: changes.collect(), versions: versions.to_vec(), ..Entry::default() }
 }
@@ -27,10 +26,9 @@ fn entry(versions: &[KeyVersion]) -> Entry {
 /// Builds a history in which revision 1 writes `a` and `b`. Then the transaction runs, and revision
 /// 2 writes the key versions in `second`.
 fn asked(txn: Txn, ended: Ended, second: &[KeyVersion]) -> History {
-    let mut history = calls(vec![call(1, 15, 25, Action::Txn { txn }, ended)]);
+    let list = vec![call(1, 15, 25, Action::Txn { txn }, ended)];
     let first = [kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1)];
-    log(&mut history, vec![(10, entry(&first)), (20, entry(second))]);
-    history
+    with_log(list, vec![(10, entry(&first)), (20, entry(second))])
 }
 
 fn put(key: &'static str, value: &'static str) -> Op {

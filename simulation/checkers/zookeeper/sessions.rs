@@ -14,10 +14,9 @@ use crate::{
         facts::{Facts, time},
         weather::Weather,
     },
-    history::{Machine, Time, zookeeper::Connection},
+    history::{MS, Machine, Time, zookeeper::Connection},
 };
 
-const MS: Time = 1_000_000;
 /// Maximum time for a renewal to be batched, proposed and applied.
 const RENEWAL_MAX: Time = 1_000 * MS;
 /// Maximum time that the cluster needs to recover after a fault is repaired or the voters change.
@@ -41,6 +40,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         sent.extend(messages(connection));
     }
     let weather = Weather::of(facts);
+    sessions.iter().for_each(|(id, (timeout, sent))| renewed_in_time(facts, &weather, (*id, *timeout), sent, findings));
     for (index, entry) in &facts.history.entries {
         let at = facts.shown_at(*index);
         for (id, (timeout, sent)) in entry.expired.iter().filter_map(|id| sessions.get_key_value(id)) {
@@ -63,6 +63,24 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 findings
                     .broken(at, format!("session {id} was renewed, but its client is silent since {}", time(heard)));
             }
+        }
+    }
+}
+
+/// Checks that a renewal follows each answered message, until the first fault.
+fn renewed_in_time(facts: &Facts<'_>, weather: &Weather, session: (u64, Time), sent: &[Sent], findings: &mut Findings) {
+    let ((id, timeout), history) = (session, facts.history);
+    let entries = || history.entries.iter().map(|(index, entry)| (facts.shown_at(*index), entry));
+    let ends = entries().filter(|(_, entry)| entry.closed.contains(&id) || entry.expired.contains(&id));
+    let until = ends.map(|(at, _)| at).fold(history.calm_until.min(history.end), Time::min);
+    // A handshake itself opens or renews the session.
+    let greetings = sent.iter().filter(|sent| sent.thirds == 3).map(|sent| sent.at);
+    let renewals = entries().filter(|(_, entry)| entry.renewed.contains(&id)).map(|(at, _)| at);
+    let renewals = Vec::from_iter(renewals.chain(greetings));
+    for (at, due) in sent.iter().filter_map(|sent| Some((sent.at, sent.answered? + timeout / 3 + RENEWAL_MAX))) {
+        if due < until && weather.delay(at, due) <= DELAY_MAX && !renewals.iter().any(|then| (at..=due).contains(then))
+        {
+            findings.broken(due, format!("session {id} wasn't renewed for its message of {}", time(at)));
         }
     }
 }

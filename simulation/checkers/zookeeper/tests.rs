@@ -1,7 +1,7 @@
 use super::{ephemerals, freshness, lock, reads, replies, sessions, watches, writes, zxids};
 use crate::{
     checkers::hand::{accepts, calls, changes, log, rejects, version},
-    history::{Changed, Condition, Entry, History, Machine, zookeeper::*},
+    history::{Changed, Condition, Entry, History, Machine, SECOND, zookeeper::*},
 };
 
 /// The key and value that each revision writes, from revision 1 on.
@@ -136,8 +136,6 @@ fn each_counter_of_a_stat_is_compared() {
     }
 }
 
-const SECOND: u64 = 1_000_000_000;
-
 /// Builds a history in which session 7 has a timeout of 6 s. Its client connects at 1 s, and pings
 /// at 10 s.
 fn pinged(second: u64, entry: Entry) -> History {
@@ -168,6 +166,14 @@ fn a_renewal_for_a_silent_client_is_rejected() {
     accepts(sessions::check, &renewed(13));
     rejects(sessions::check, &renewed(14), "is silent");
     accepts(sessions::check, &with_a_server_down(renewed(14)));
+}
+
+#[test]
+fn a_message_without_a_renewal_is_rejected() {
+    let renewal = || Entry { renewed: vec![7], ..Entry::default() };
+    let renewed = |second| History { calm_until: 20 * SECOND, end: 20 * SECOND, ..pinged(second, renewal()) };
+    accepts(sessions::check, &renewed(12));
+    rejects(sessions::check, &renewed(2), "wasn't renewed");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     checkers::facts::Facts,
     history::{
-        History, Time,
+        History,
         zookeeper::{Change, EventKind, Message, Request, Stat, parent},
     },
 };
@@ -66,17 +66,11 @@ impl<'a> Tree<'a> {
             (Some(before), _) => (before.czxid, before.version + 1, &[Changed]),
         };
         for &kind in kinds {
-            self.events.push(Event {
-                revision,
-                kind,
-                path: if kind == Children { parent(path) } else { path },
-                index: self.events.len(),
-            });
+            let path = if kind == Children { parent(path) } else { path };
+            self.events.push(Event { revision, kind, path, index: self.events.len() });
         }
-        self.versions
-            .entry(path)
-            .or_default()
-            .insert(revision, data.map(|data| Node { data, czxid, mzxid: revision, version }));
+        let node = data.map(|data| Node { data, czxid, mzxid: revision, version });
+        self.versions.entry(path).or_default().insert(revision, node);
         if let Some(data) = data {
             self.written.entry(data).or_default().push(revision);
         }
@@ -149,9 +143,4 @@ pub(super) fn owners(history: &History) -> BTreeMap<&str, u64> {
         }
     }
     owners
-}
-
-/// The moment at which the first server applied a revision.
-pub(super) fn applied_at(facts: &Facts<'_>, revision: u64) -> Time {
-    facts.made_in.get(&revision).map_or(facts.history.end, |index| facts.shown_at(*index))
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     calls,
-    tree::{Event, Tree, applied_at},
+    tree::{Event, Tree},
 };
 use crate::{
     checkers::{Findings, facts::Facts},
@@ -54,7 +54,8 @@ fn follow<'a>(facts: &Facts<'_>, tree: &Tree<'a>, connection: &'a Connection) ->
             }
             Message::Event(kind, path) => {
                 let event = due.iter().find(|event| event.kind == *kind && event.path == path).copied();
-                let Some(event) = event.filter(|event| applied_at(facts, event.revision) <= *at) else {
+                let is_made = |event: &Event<'_>| facts.made_at(event.revision).unwrap_or(facts.history.end) <= *at;
+                let Some(event) = event.filter(is_made) else {
                     return Err((*at, format!("{message} is repeated, or has no watch or no change")));
                 };
                 if let Some(older) = due.first().filter(|older| older.revision < event.revision) {

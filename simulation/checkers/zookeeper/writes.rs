@@ -4,7 +4,7 @@
 
 use super::{
     calls::{self, Call, Reply},
-    tree::{Tree, applied_at},
+    tree::Tree,
 };
 use crate::{
     checkers::{Findings, facts::Facts},
@@ -20,7 +20,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 Ok(revision) => last = revision.unwrap_or(last),
                 Err(what) => {
                     let revision = tree.revision(call.request).unwrap_or_default().max(last);
-                    let at = call.reply.map_or_else(|| applied_at(facts, revision), |reply| reply.at);
+                    let at = call.reply.map(|reply| reply.at).or(facts.made_at(revision)).unwrap_or(facts.history.end);
                     findings.broken(at, format!("{what}: {call}"));
                 }
             }

@@ -1,10 +1,7 @@
 //! Charts of many seeds.
 
 use super::{escape, page, tiles};
-use crate::report::{
-    figures::Totals,
-    text::{duration, singles},
-};
+use crate::report::{figures::Totals, words};
 
 /// Width of a bar chart.
 const WIDTH: f64 = 560.0;
@@ -14,7 +11,6 @@ const NAMES: f64 = 190.0;
 const NUMBERS: f64 = 80.0;
 /// The distance from one bar to the next.
 const STEP: f64 = 22.0;
-/// The number of bars in the histogram of durations.
 const DURATION_BARS: usize = 40;
 
 /// A segment of a bar: its value, colour and label.
@@ -33,16 +29,7 @@ pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String 
     if let Some(missed) = totals.marks_missed(all_marks) {
         body.push_str(&format!("<pre class=\"bad\">{}</pre>\n", escape(&missed)));
     }
-    let speed = if totals.real_seconds > 0.0 { figures.simulated_seconds / totals.real_seconds } else { 0.0 };
-    let mut numbers = vec![
-        ("simulated time", duration(figures.simulated_seconds)),
-        ("real time", duration(totals.real_seconds)),
-        ("simulated seconds a second", format!("{speed:.1}")),
-        ("operations", figures.all_operations().to_string()),
-        ("faults with an effect", figures.all_faults().to_string()),
-    ];
-    numbers.extend(singles(figures).into_iter().map(|(name, count)| (name, count.to_string())));
-    body.push_str(&tiles(numbers));
+    body.push_str(&tiles(totals.overview(), figures));
     body.push_str(&failures(totals, options));
     body.push_str("<div class=\"charts\">\n");
     let plain = |all: &std::collections::BTreeMap<String, u64>| {
@@ -94,7 +81,6 @@ fn failures(totals: &Totals, options: &str) -> String {
     html
 }
 
-#[expect(clippy::cast_precision_loss, reason = "lengths of bars on a screen")]
 fn chart(title: &str, mut bars: Vec<(String, Vec<Part<'_>>)>) -> String {
     if bars.is_empty() {
         return String::new();
@@ -104,47 +90,29 @@ fn chart(title: &str, mut bars: Vec<(String, Vec<Part<'_>>)>) -> String {
     bars.sort_by_key(|(_, parts)| std::cmp::Reverse(sum(parts)));
     let most = bars.iter().map(|(_, parts)| sum(parts)).max().unwrap_or_default().max(1);
     let scale = (WIDTH - NAMES - NUMBERS) / most as f64;
-    let height = STEP * bars.len() as f64;
-    let mut svg = format!(
-        "<div><h2>{}</h2>\n<svg viewBox=\"0 0 {WIDTH} {height}\" width=\"100%\" role=\"img\">\n",
-        escape(title)
-    );
+    let mut svg = String::new();
     for (place, (name, parts)) in bars.iter().enumerate() {
         let y = STEP * place as f64;
         let all = sum(parts);
-        let short = super::timeline::shortened(name, 32);
+        let (short, name, left, base) = (escape(&words::shortened(name, 32)), escape(name), NAMES - 8.0, y + 15.0);
         let colour = if all == 0 { " style=\"fill:var(--bad)\"" } else { "" };
-        svg.push_str(&format!(
-            "<g><title>{}</title><text x=\"{}\" y=\"{}\" text-anchor=\"end\"{colour}>{}</text>\n",
-            escape(name),
-            NAMES - 8.0,
-            y + 15.0,
-            escape(&short)
-        ));
+        svg += &format!(
+            "<g><title>{name}</title><text x=\"{left}\" y=\"{base}\" text-anchor=\"end\"{colour}>{short}</text>\n"
+        );
         let mut x = NAMES;
         for (count, colour, what) in parts.iter().filter(|(count, ..)| *count > 0) {
-            let width = *count as f64 * scale;
-            let title = if what.is_empty() { String::new() } else { format!("{what}: {count}") };
-            let bar = y + 3.0;
-            svg.push_str(&format!(
-                "<rect x=\"{x:.1}\" y=\"{bar}\" width=\"{width:.1}\" height=\"16\" fill=\"{colour}\"><title>{}</title></rect>",
-                escape(&format!("{name}: {}", if title.is_empty() { count.to_string() } else { title }))
-            ));
+            let (width, bar) = (*count as f64 * scale, y + 3.0);
+            let title = if what.is_empty() { format!("{name}: {count}") } else { format!("{name}: {what}: {count}") };
+            svg += &format!("<rect x=\"{x:.1}\" y=\"{bar}\" width=\"{width:.1}\" height=\"16\" fill=\"{colour}\">");
+            svg += &format!("<title>{title}</title></rect>");
             x += width;
         }
         svg.push_str(&format!("<text x=\"{:.1}\" y=\"{}\">{all}</text></g>\n", x + 6.0, y + 15.0));
     }
-    svg.push_str("</svg></div>\n");
-    svg
+    figure(title, STEP * bars.len() as f64, &svg)
 }
 
 /// Draws a histogram of the seeds' durations.
-#[expect(
-    clippy::cast_precision_loss,
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "bars on a screen"
-)]
 fn durations(totals: &Totals) -> String {
     let longest = totals.runs.iter().map(|run| run.real_seconds).fold(0.0, f64::max);
     if longest <= 0.0 {
@@ -157,9 +125,7 @@ fn durations(totals: &Totals) -> String {
     }
     let most = bars.iter().max().copied().unwrap_or_default().max(1) as f64;
     let step = WIDTH / DURATION_BARS as f64;
-    let mut svg = format!(
-        "<div><h2>Real seconds of a seed</h2>\n<svg viewBox=\"0 0 {WIDTH} 160\" width=\"100%\" role=\"img\">\n"
-    );
+    let mut svg = String::new();
     for (place, count) in bars.iter().enumerate() {
         let (height, x) = (*count as f64 / most * 130.0, place as f64 * step);
         let from = longest * place as f64 / DURATION_BARS as f64;
@@ -174,6 +140,10 @@ fn durations(totals: &Totals) -> String {
     svg.push_str(&format!(
         "<g class=\"soft\"><text x=\"0\" y=\"153\">0</text><text x=\"{WIDTH}\" y=\"153\" text-anchor=\"end\">{longest:.2} s</text></g>\n"
     ));
-    svg.push_str("</svg></div>\n");
-    svg
+    figure("Real seconds of a seed", 160.0, &svg)
+}
+
+fn figure(title: &str, height: f64, svg: &str) -> String {
+    let frame = format!("<svg viewBox=\"0 0 {WIDTH} {height}\" width=\"100%\" role=\"img\">");
+    format!("<div><h2>{}</h2>\n{frame}\n{svg}</svg></div>\n", escape(title))
 }

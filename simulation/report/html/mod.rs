@@ -16,7 +16,8 @@ mod tests;
 pub use batch::batch_page;
 pub use timeline::seed_page;
 
-/// Escapes text for HTML.
+use super::{Figures, text::singles};
+
 pub(super) fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -69,12 +70,9 @@ fn page(title: &str, body: &str) -> String {
     )
 }
 
-/// Renders a row of tiles, each with a number and a label.
-fn tiles<'a>(all: impl IntoIterator<Item = (&'a str, String)>) -> String {
-    let mut html = "<div class=\"tiles\">\n".to_owned();
-    for (name, value) in all {
-        html.push_str(&format!("<div class=\"tile\"><b>{}</b><span>{}</span></div>\n", escape(&value), escape(name)));
-    }
-    html.push_str("</div>\n");
-    html
+/// Renders a row of tiles, each with a number and a label: these, and then the plain counters.
+fn tiles<'a>(first: impl IntoIterator<Item = (&'a str, String)>, figures: &Figures) -> String {
+    let all = first.into_iter().chain(singles(figures).map(|(name, count)| (name, count.to_string())));
+    let tiles = all.map(|(name, value)| format!("<div class=\"tile\"><b>{value}</b><span>{name}</span></div>\n"));
+    format!("<div class=\"tiles\">\n{}</div>\n", tiles.collect::<String>())
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    history::{Action, Answer, Call, Condition, Ended, History, Machine, Server, Time},
-    report::events::{first_applied, machine},
+    history::{Action, Answer, Call, Condition, Ended, Entry, History, Machine, Server, Time},
+    report::events::machine,
 };
 
 /// A machine's condition during an interval.
@@ -95,11 +95,8 @@ fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine
     };
     let mut sides: Vec<BTreeSet<Server>> = Vec::new();
     for server in servers {
-        let (mut joined, apart): (Vec<_>, Vec<_>) =
-            sides.into_iter().partition(|side| side.iter().any(|other| linked(*server, *other)));
-        let mut side: BTreeSet<Server> = joined.drain(..).flatten().collect();
-        side.insert(*server);
-        sides = apart;
+        let joined = sides.extract_if(.., |side| side.iter().any(|other| linked(*server, *other)));
+        let side = joined.flatten().chain([*server]).collect();
         sides.push(side);
     }
     sides.sort_by_key(|side| side.first().copied());
@@ -132,11 +129,13 @@ pub fn sessions_clients(history: &History) -> BTreeMap<u64, u32> {
 /// Owners of each lock.
 #[must_use]
 pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
-    let applied = first_applied(history);
     let clients = sessions_clients(history);
+    let mut believed: BTreeMap<(&str, u64), (Time, Time)> = BTreeMap::new();
+    for belief in &history.beliefs {
+        believed.entry((&belief.lock, belief.token)).or_insert((belief.at, belief.at)).1 = belief.at;
+    }
     let mut locks: BTreeMap<String, Vec<Span<Owner>>> = BTreeMap::new();
-    for (index, entry) in &history.entries {
-        let at = time_of(&applied, *index, history.end);
+    for (at, entry) in timed(history) {
         for (lock, _, token) in &entry.ended {
             let all = locks.get_mut(lock).into_iter().flatten();
             if let Some(owner) = all.rev().find(|owner| owner.what.token == *token) {
@@ -145,17 +144,8 @@ pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
         }
         for (lock, session, token) in &entry.granted {
             let (client, session, token) = (clients.get(session).copied(), *session, *token);
-            let what = Owner { client, session, token, believed: None };
+            let what = Owner { client, session, token, believed: believed.get(&(lock.as_str(), token)).copied() };
             locks.entry(lock.clone()).or_default().push(Span { from: at, until: history.end, what });
-        }
-    }
-    let mut believed: BTreeMap<(&str, u64), (Time, Time)> = BTreeMap::new();
-    for belief in &history.beliefs {
-        believed.entry((&belief.lock, belief.token)).or_insert((belief.at, belief.at)).1 = belief.at;
-    }
-    for (lock, spans) in &mut locks {
-        for span in spans {
-            span.what.believed = believed.get(&(lock.as_str(), span.what.token)).copied();
         }
     }
     locks
@@ -165,11 +155,9 @@ pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
 /// if the session expired.
 #[must_use]
 pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
-    let applied = first_applied(history);
     let clients = sessions_clients(history);
     let mut open: BTreeMap<u64, Span<(u64, Option<u32>, bool)>> = BTreeMap::new();
-    for (index, entry) in &history.entries {
-        let at = time_of(&applied, *index, history.end);
+    for (at, entry) in timed(history) {
         for (session, _) in &entry.opened {
             let what = (*session, clients.get(session).copied(), false);
             open.insert(*session, Span { from: at, until: history.end, what });
@@ -191,10 +179,16 @@ pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     open.into_values().collect()
 }
 
-/// Returns when an entry was first applied. If that is unknown, uses the next entry whose time is
-/// known.
-fn time_of(applied: &BTreeMap<u64, Time>, index: u64, end: Time) -> Time {
-    applied.range(index..).next().map_or(end, |(_, at)| *at)
+/// Returns the entries, each with the time at which it was first applied. If that is unknown, uses
+/// the next entry whose time is known.
+fn timed(history: &History) -> impl Iterator<Item = (Time, &Entry)> {
+    let mut first = BTreeMap::new();
+    for by in &history.applied {
+        let at = first.entry(by.index).or_insert(by.at);
+        *at = by.at.min(*at);
+    }
+    let time_of = move |index: u64| first.range(index..).next().map_or(history.end, |(_, at)| *at);
+    history.entries.iter().map(move |(index, entry)| (time_of(*index), entry))
 }
 
 /// Puts each span into the first row with room for it. Returns each span's row, and the number of

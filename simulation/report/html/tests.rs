@@ -95,13 +95,7 @@ fn a_batchs_page_has_its_failures_and_charts() {
 
 #[test]
 fn an_empty_history_and_no_seeds_make_pages_too() {
-    assert_well_formed(&seed_page(
-        &crate::history::History::default(),
-        1,
-        &Verdict::default(),
-        &Default::default(),
-        "",
-    ));
+    assert_well_formed(&seed_page(&Default::default(), 1, &Verdict::default(), &Default::default(), ""));
     assert_well_formed(&batch_page(&Totals::default(), &[], ""));
 }
 

@@ -1,14 +1,16 @@
 //! Draws one seed's time line, with lanes for machines, locks, clients and watches.
 
+use std::collections::BTreeSet;
+
 use super::{
     escape, page,
-    spans::{Activity, Span, connections, lives, owners, rows, sessions},
+    spans::{Activity, connections, lives, owners, rows, sessions},
     tiles,
 };
 use crate::{
     checkers::Verdict,
     history::{Ended, Fault, History, Machine, Time, Told},
-    report::{Figures, SECOND, events::servers, seconds, text::singles, words},
+    report::{Figures, SECOND, events::servers, seconds, words},
 };
 
 /// The width of the column of names to the left of the lanes.
@@ -18,7 +20,6 @@ const SECOND_WIDTH: f64 = 40.0;
 /// The minimum and maximum width of the picture.
 const WIDTH_MIN: f64 = 1000.0;
 const WIDTH_MAX: f64 = 8000.0;
-/// Height of the axis.
 const AXIS: f64 = 26.0;
 /// The height of a lane that has a single row.
 const LANE: f64 = 30.0;
@@ -55,13 +56,12 @@ pub fn seed_page(history: &History, seed: u64, verdict: &Verdict, figures: &Figu
     body.push_str(&format!("<p><code>{}</code></p>\n", escape(command)));
     body.push_str(&picture(history, verdict));
     body.push_str(KEY);
-    let mut numbers = vec![
+    let numbers = [
         ("simulated seconds", format!("{:.1}", figures.simulated_seconds)),
         ("operations", figures.all_operations().to_string()),
         ("faults with an effect", figures.all_faults().to_string()),
     ];
-    numbers.extend(singles(figures).into_iter().map(|(name, count)| (name, count.to_string())));
-    body.push_str(&tiles(numbers));
+    body.push_str(&tiles(numbers, figures));
     body.push_str(&fault_list(&history.faults));
     page(&format!("Seed {seed}"), &body)
 }
@@ -108,14 +108,8 @@ impl Picture<'_> {
 
     /// Starts a lane below the previous one, and returns its vertical position.
     fn lane(&mut self, name: &str, height: f64) -> f64 {
-        let y = self.y;
-        let short = shortened(name, 19);
-        self.names.push_str(&format!(
-            "<text x=\"10\" y=\"{:.1}\">{}<title>{}</title></text>\n",
-            y + 19.0,
-            escape(&short),
-            escape(name)
-        ));
+        let (y, short, name) = (self.y, escape(&words::shortened(name, 19)), escape(name));
+        self.names += &format!("<text x=\"10\" y=\"{:.1}\">{short}<title>{name}</title></text>\n", y + 19.0);
         self.y += height;
         let rule = self.y - 0.5;
         self.lanes.push_str(&format!("<path d=\"M0 {rule}H{:.0}\" stroke=\"var(--line)\"/>\n", self.width));
@@ -124,22 +118,15 @@ impl Picture<'_> {
     }
 
     fn heading(&mut self, name: &str) {
-        self.names.push_str(&format!(
-            "<text class=\"head\" x=\"10\" y=\"{:.1}\">{}</text>\n",
-            self.y + 18.0,
-            escape(name)
-        ));
+        self.names += &format!("<text class=\"head\" x=\"10\" y=\"{:.1}\">{}</text>\n", self.y + 18.0, escape(name));
         self.y += 24.0;
     }
 
     fn bar(&mut self, (from, until): (Time, Time), y: f64, height: f64, fill: &str, title: &str) {
         let x = self.x(from);
         let width = (self.x(until) - x).max(1.0);
-        let title = format!("{:.3} – {:.3} s: {title}", seconds(from), seconds(until));
-        self.lanes.push_str(&format!(
-            "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"{fill}\"><title>{}</title></rect>\n",
-            escape(&title)
-        ));
+        let place = format!("x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"{fill}\"");
+        self.shape("rect", &place, &format!("{:.3} – {:.3} s: {title}", seconds(from), seconds(until)));
     }
 
     /// Labels a bar, if the bar is wide enough for the label.
@@ -153,41 +140,30 @@ impl Picture<'_> {
     }
 
     fn upright(&mut self, at: Time, from: f64, until: f64, colour: &str, title: &str) {
-        let title = format!("{:.6} s: {title}", seconds(at));
-        self.lanes.push_str(&format!(
-            "<path d=\"M{:.1} {from:.1}V{until:.1}\" stroke=\"{colour}\" stroke-width=\"2\"><title>{}</title></path>\n",
-            self.x(at),
-            escape(&title)
-        ));
+        let place = format!("d=\"M{:.1} {from:.1}V{until:.1}\" stroke=\"{colour}\" stroke-width=\"2\"", self.x(at));
+        self.shape("path", &place, &format!("{:.6} s: {title}", seconds(at)));
     }
 
     fn dot(&mut self, at: Time, y: f64, fill: &str, title: &str) {
-        let title = format!("{:.6} s: {title}", seconds(at));
-        self.lanes.push_str(&format!(
-            "<circle cx=\"{:.1}\" cy=\"{y:.1}\" r=\"3.5\" fill=\"{fill}\"><title>{}</title></circle>\n",
-            self.x(at),
-            escape(&title)
-        ));
+        let place = format!("cx=\"{:.1}\" cy=\"{y:.1}\" r=\"3.5\" fill=\"{fill}\"", self.x(at));
+        self.shape("circle", &place, &format!("{:.6} s: {title}", seconds(at)));
+    }
+
+    fn shape(&mut self, tag: &str, attributes: &str, title: &str) {
+        self.lanes += &format!("<{tag} {attributes}><title>{}</title></{tag}>\n", escape(title));
     }
 
     fn axis(&mut self, whole: f64) {
-        let step = if whole > 300.0 {
-            10
-        } else if whole > 30.0 {
-            5
-        } else {
-            1
+        let step = match whole.ceil() as u64 {
+            0..=30 => 1,
+            31..=300 => 5,
+            _ => 10,
         };
-        let mut at = 0;
-        while seconds(at) <= whole {
-            let x = self.x(at);
-            self.lanes.push_str(&format!(
-                "<g class=\"soft\"><text class=\"small\" x=\"{:.1}\" y=\"14\">{} s</text></g>\
-                 <path d=\"M{x:.1} 18V{AXIS}\" stroke=\"var(--line)\"/>\n",
-                x + 2.0,
-                at / SECOND
-            ));
-            at += step * SECOND;
+        for second in (0..=whole as u64).step_by(step) {
+            let x = self.x(second * SECOND);
+            let label = format!("<text class=\"small\" x=\"{:.1}\" y=\"14\">{second} s</text>", x + 2.0);
+            self.lanes +=
+                &format!("<g class=\"soft\">{label}</g><path d=\"M{x:.1} 18V{AXIS}\" stroke=\"var(--line)\"/>\n");
         }
     }
 
@@ -251,7 +227,7 @@ impl Picture<'_> {
             let (places, count) = rows(spans);
             let y = self.lane(lock, rows_height(count, ROW + 4.0));
             for (span, row) in spans.iter().zip(places) {
-                let (top, owner) = (y + 5.0 + height(row, ROW + 4.0), &span.what);
+                let (top, owner) = (y + 5.0 + row as f64 * (ROW + 4.0), &span.what);
                 let who = owner.client.map_or_else(|| "somebody".to_owned(), |client| format!("client {client}"));
                 let title = format!("{who} owns {lock}, token {}, session {}", owner.token, owner.session);
                 let fill = colour(owner.client);
@@ -268,25 +244,19 @@ impl Picture<'_> {
     fn clients(&mut self) {
         let history = self.history;
         let sessions = sessions(history);
-        let mut all: Vec<u32> = history.calls.iter().map(|call| call.client).collect();
-        all.sort_unstable();
-        all.dedup();
+        let all: BTreeSet<u32> = history.calls.iter().map(|call| call.client).collect();
         if all.is_empty() {
             return;
         }
         self.heading("Clients");
         for client in all {
-            let mine: Vec<Span<(u64, bool)>> = sessions
-                .iter()
-                .filter(|span| span.what.1 == Some(client))
-                .map(|span| Span { from: span.from, until: span.until, what: (span.what.0, span.what.2) })
-                .collect();
+            let mine = Vec::from_iter(sessions.iter().filter(|span| span.what.1 == Some(client)).cloned());
             let (places, count) = rows(&mine);
             let y = self.lane(&format!("client {client}"), rows_height(count, 12.0) + 12.0);
             self.calls(client, y + 3.0);
             for (span, row) in mine.iter().zip(places) {
-                let (session, expired) = span.what;
-                let top = y + 16.0 + height(row, 12.0);
+                let (session, _, expired) = span.what;
+                let top = y + 16.0 + row as f64 * 12.0;
                 let title = format!("session {session}{}", if expired { ", which expired" } else { "" });
                 self.bar((span.from, span.until), top, 9.0, &colour(Some(client)), &title);
                 if expired {
@@ -342,26 +312,12 @@ fn colour(client: Option<u32>) -> String {
     client.map_or_else(|| "var(--soft)".to_owned(), |client| format!("hsl({} 55% 45%)", u64::from(client) * 137 % 360))
 }
 
-fn height(rows: usize, each: f64) -> f64 {
-    (0..rows).fold(0.0, |height, _| height + each)
-}
-
 fn rows_height(rows: usize, each: f64) -> f64 {
-    (height(rows, each) + 9.0).max(LANE)
+    (rows as f64 * each + 9.0).max(LANE)
 }
 
 fn counted(name: &str, count: usize) -> String {
     if count > LANES_MAX { format!("{name}: {LANES_MAX} of {count}") } else { name.to_owned() }
-}
-
-/// Truncates a long name.
-pub(super) fn shortened(name: &str, letters: usize) -> String {
-    if name.chars().count() <= letters {
-        return name.to_owned();
-    }
-    let mut short: String = name.chars().take(letters.saturating_sub(1)).collect();
-    short.push('…');
-    short
 }
 
 fn fault_list(faults: &[Fault]) -> String {
@@ -371,12 +327,8 @@ fn fault_list(faults: &[Fault]) -> String {
     let mut html = "<h2>Faults</h2>\n<table>\n".to_owned();
     for fault in faults {
         let class = if fault.effective { "" } else { " class=\"soft\"" };
-        html.push_str(&format!(
-            "<tr{class}><td class=\"n\">{:.3} s</td><td>{}</td><td>{}</td></tr>\n",
-            seconds(fault.at),
-            escape(fault.kind),
-            escape(&fault.what)
-        ));
+        let (at, kind, what) = (seconds(fault.at), escape(fault.kind), escape(&fault.what));
+        html += &format!("<tr{class}><td class=\"n\">{at:.3} s</td><td>{kind}</td><td>{what}</td></tr>\n");
     }
     html.push_str("</table>\n");
     html

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use ringfence_client::{Client, Error};
 use ringfence_core::{
     Caller, Claim, Command, Entry, Mode, OpenSession, Refusal, Reply, Request, SessionId, SessionKind, Span, State,
     access::InForce,
@@ -16,6 +15,7 @@ use crate::{
     history::{Action, Answer, Ended, Liveness, Restore, Seen, Tokens},
     techniques::Technique,
     workload::worker::Worker,
+    world::clients::backup_file,
 };
 
 /// The number of revisions that a restored cluster skips.
@@ -30,8 +30,8 @@ pub(in crate::workload) async fn archivist(mut worker: Worker) {
         worker.rest(300.0, 15_000.0).await;
         let Some(server) = worker.any_server() else { continue };
         let client = worker.at(server);
-        let open = worker.recorder().call(worker.me(), Action::Backup);
-        let Ok(Ok(file)) = tokio::time::timeout(PATIENCE, take(&client)).await else {
+        let open = worker.begin(Action::Backup);
+        let Ok(Ok(file)) = tokio::time::timeout(PATIENCE, backup_file(&client)).await else {
             open.end(Ended::Refused("unavailable".to_owned()));
             continue;
         };
@@ -45,27 +45,18 @@ pub(in crate::workload) async fn archivist(mut worker: Worker) {
     }
 }
 
-async fn take(client: &Client) -> Result<Vec<u8>, Error> {
-    let mut backup = client.cluster().backup().await?;
-    let mut file = Vec::new();
-    while let Some(part) = backup.next().await? {
-        file.extend_from_slice(&part);
-    }
-    Ok(file)
-}
-
 /// Reads the backup at its oldest revision, and restores it. Records both results in the history.
 /// Returns the backup's keys.
 fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
     let (header, saved) = ringfence_codec::backup::read(file)?;
     let oldest = saved.read(&Stats)?.compacted;
     if oldest > 0 && worker.common.testbed.plan().allows(Technique::OldestRevision) {
-        let call = worker.recorder().call(worker.me(), Action::ListAt { prefix: "k/".to_owned(), revision: oldest });
+        let call = worker.begin(Action::ListAt { prefix: "k/".to_owned(), revision: oldest });
         call.end(Ended::Ok(Answer::Read { found: keys(&saved, "k/", oldest)?, revision: oldest }));
     }
     let restored = saved.clone().restored_from_backup(JUMP)?;
     restored.verify_invariants()?;
-    worker.recorder().restore(Restore {
+    let restore = Restore {
         at: worker.recorder().now(),
         revision: header.revision,
         jump: JUMP,
@@ -74,7 +65,8 @@ fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
         first_token: first_token(restored.clone())?,
         ttls_ms: ttls_ms(&saved),
         lives_ms: lives_ms(restored)?,
-    });
+    };
+    worker.recorder().add(|history| history.restores.push(restore));
     Ok(Answer::Read { found: keys(&saved, "", 0)?, revision: header.revision })
 }
 
@@ -83,11 +75,8 @@ fn below(prefix: &'static str) -> Range {
 }
 
 fn keys(state: &State, prefix: &'static str, revision: u64) -> Result<Vec<Seen>, Refusal> {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let found = state.read(&Range { revision, ..below(prefix) })?.keys.into_iter();
-    Ok(found
-        .map(|kept| Seen { key: text(&kept.key), value: text(&kept.value), mod_revision: kept.mod_revision })
-        .collect())
+    let found = state.read(&Range { revision, ..below(prefix) })?.keys;
+    Ok(found.iter().map(|kept| Seen::new(&kept.key, &kept.value, kept.mod_revision)).collect())
 }
 
 fn tokens(state: &State) -> Result<Tokens, Refusal> {

@@ -10,7 +10,7 @@ use ringfence_core::{
     query::{Owner, Range, Select, Sort},
 };
 
-use super::{CallResult, unexpected};
+use super::{CallResult, only};
 use crate::{
     history::{Action, Answer, Ended, Mode},
     workload::{locks, worker::Worker},
@@ -47,12 +47,11 @@ struct Wanted<'a> {
 
 /// Takes and releases a lock. Returns false if the claim may still exist.
 async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
-    let number = worker.common.weights.locks.len();
-    let lock = locks::name(worker.below(number));
+    let lock = locks::name(worker.below(worker.common.weights.locks.len()));
     // Format the key as etcd's Go client does, without leading zeros.
     let wanted = Wanted { key: format!("{lock}/{:x}", session.id()).into(), lock, session };
     let action = Action::acquire(&wanted.lock, Mode::Exclusive, session.id());
-    let open = worker.recorder().call(worker.me(), action);
+    let open = worker.begin(action);
     match join(worker, &wanted).await {
         Ok(token) if granted(worker, &wanted, token).await => {
             open.end(Ended::Ok(Answer::Token { token }));
@@ -88,9 +87,9 @@ async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> CallResult<u64> {
         Reply::Txn(TxnReply { succeeded: true, revision, .. }) => Ok(revision),
         Reply::Txn(TxnReply { results, .. }) => match results.first() {
             Some(OpReply::Range(answer)) => answer.keys.first().map(|own| own.create_revision).ok_or(Ended::Unknown),
-            other => Err(unexpected(other)),
+            _ => Err(Ended::Unknown),
         },
-        other => Err(unexpected(other)),
+        _ => Err(Ended::Unknown),
     }
 }
 
@@ -123,20 +122,18 @@ pub(in crate::workload) async fn hold(worker: &mut Worker, lock: &str, token: u6
 }
 
 fn delete(wanted: &Wanted<'_>) -> Command {
-    let own = Delete { release_claims: true, ..Delete::new(Span::Key(wanted.key.clone())) };
-    Command::Txn(Txn { then: vec![Op::Delete(own)], ..Txn::default() })
+    only(Op::Delete(Delete { release_claims: true, ..Delete::new(Span::Key(wanted.key.clone())) }))
 }
 
 async fn release(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     let action = Action::Release { lock: wanted.lock.clone(), session: wanted.session.id(), token };
-    let open = worker.recorder().call(worker.me(), action);
-    let released = worker.propose(delete(wanted)).await;
-    let ended = match released {
+    let open = worker.begin(action);
+    let ended = match worker.propose(delete(wanted)).await {
         Ok(Reply::Txn(reply)) => match reply.results.first() {
             Some(OpReply::Delete { deleted: 1, .. }) => Ended::Ok(Answer::Done),
             _ => Ended::Refused(NOT_HELD.to_owned()),
         },
-        Ok(other) => unexpected(other),
+        Ok(_) => Ended::Unknown,
         Err(ended) => ended,
     };
     let is_gone = matches!(&ended, Ended::Ok(_)) || ended == Ended::Refused(NOT_HELD.to_owned());

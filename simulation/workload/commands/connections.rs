@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rand::RngExt;
-use ringfence_core::{Command, Op, OpenSession, Put, Reply, RequestId, SessionId, SessionKind, Txn};
+use ringfence_core::{Command, Op, OpenSession, Put, Reply, RequestId, SessionId, SessionKind};
 
-use super::{DirectCaller, UNAVAILABLE, ended, unexpected};
+use super::{DirectCaller, UNAVAILABLE, ended, only};
 use crate::{
     history::{Action, Answer, ClientId, Ended, Terms},
     workload::worker::Worker,
@@ -60,15 +60,8 @@ async fn open(worker: &mut Worker) -> Option<Connected> {
         connection,
         ..OpenSession::new(id, ttl_ms, "connection")
     };
-    let call = worker.recorder().call(worker.me(), Action::OpenSession { ttl_ms });
-    let opened = worker.propose(Command::OpenSession(opened)).await;
-    let is_open = opened.is_ok();
-    call.end(match opened {
-        Ok(Reply::SessionOpened { id, .. }) => Ended::Ok(Answer::Session { id: id.0 }),
-        Ok(other) => unexpected(other),
-        Err(ended) => ended,
-    });
-    is_open.then_some(Connected { id, password, ttl_ms, connection, next: 1 })
+    worker.record(Action::OpenSession { ttl_ms }, Command::OpenSession(opened)).await?;
+    Some(Connected { id, password, ttl_ms, connection, next: 1 })
 }
 
 /// Renews the session. Returns false if the session has ended, or if the renewal's outcome is
@@ -89,17 +82,10 @@ async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     for _ in 0..5 {
         let connection = worker.rng.random_range(1..=u64::MAX);
         let action = Action::Attach { session: connected.id.0, connection };
-        let call = worker.recorder().call(worker.me(), action);
         let command = Command::AttachSession { id: connected.id, password: connected.password.clone(), connection };
-        let attached = worker.propose(command).await;
-        match attached {
-            Ok(Reply::SessionAttached { sequence, .. }) => {
-                call.end(Ended::Ok(Answer::Done));
-                (connected.connection, connected.next) = (connection, sequence + 1);
-                return true;
-            }
-            Ok(other) => call.end(unexpected(other)),
-            Err(ended) => call.end(ended),
+        if let Some(Reply::SessionAttached { sequence, .. }) = worker.record(action, command).await {
+            (connected.connection, connected.next) = (connection, sequence + 1);
+            return true;
         }
         worker.stop().sleep(AGAIN_AFTER).await;
     }
@@ -138,8 +124,7 @@ impl Group {
         let key = format!("o/{}", self.first.session);
         let (mut commands, mut calls) = (Vec::new(), Vec::new());
         for (sequence, value) in (self.first.sequence..).zip(self.values.clone()) {
-            let put = Put::new(key.clone(), value.clone());
-            commands.push(Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
+            commands.push(only(Op::Put(Put::new(key.clone(), value.clone()))));
             let terms = Terms::Order { session: self.first.session.0, connection: self.connection, sequence };
             calls.push(self.caller.world.recorder().call(self.me, Action::PutOn { terms, key: key.clone(), value }));
         }
@@ -158,7 +143,12 @@ impl Group {
                 Err(error) if attempt == 0 => ended(&error),
                 _ => Ended::Unknown,
             };
-            match self.caller.write_in_order(commands.clone(), self.first, self.connection).await {
+            let (commands, first, connection) = (commands.clone(), self.first, self.connection);
+            let asked = self.caller.ask(move |service| {
+                let commands = commands.clone();
+                async move { service.write_in_order(commands, first, connection).await }
+            });
+            match asked.await {
                 Ok(done) => return done.replies.into_iter().map(result).collect(),
                 Err(Ended::Refused(why)) if !matches!(why.as_str(), "PredecessorMissing" | UNAVAILABLE) => break,
                 Err(_) => tokio::time::sleep(AGAIN_AFTER).await,

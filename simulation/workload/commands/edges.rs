@@ -10,8 +10,8 @@ use crate::{
 };
 
 /// The TTL of a session that must last for one round of resends.
-const LONG_TTL_MS: u64 = 10_000;
-const SHORT_TTL_MS: u64 = 2_000;
+const LONG_TTL_MS: u64 = 5_000;
+const SHORT_TTL_MS: u64 = 1_000;
 /// Maximum number of crowds that a worker opens, since each costs hundreds of writes.
 const CROWDS_MAX: usize = 3;
 
@@ -50,7 +50,7 @@ async fn resend_writes(worker: &mut Worker) {
     let first = 1 + worker.below(100) as u64;
     for ahead in [0, REMEMBERED - 1, 0, REMEMBERED, 0] {
         write(worker, RequestId { session, sequence: first + ahead }).await;
-        worker.rest(10.0, 1_500.0).await;
+        worker.rest(1.0, 1_000.0).await;
     }
 }
 
@@ -71,7 +71,7 @@ async fn write(worker: &mut Worker, id: RequestId) {
     }
 }
 
-/// Opens a session with two keys, and opens it again around the time of its expiry.
+/// Opens a session with two keys. Resends the opening at once, and around the time of the expiry.
 async fn reopen(worker: &mut Worker) {
     let session = random_session_id();
     if !open(worker, session, SHORT_TTL_MS).await {
@@ -80,6 +80,7 @@ async fn reopen(worker: &mut Worker) {
     let put = |key: &'static str| Op::Put(Put { session: Some(session), ..Put::new(key, worker.value()) });
     let then = vec![put("g/0"), put("g/1")];
     drop(worker.propose(Command::Txn(Txn { then, ..Txn::default() })).await);
+    open(worker, session, SHORT_TTL_MS).await;
     worker.rest(SHORT_TTL_MS as f64, 2.0 * SHORT_TTL_MS as f64).await;
     open(worker, session, SHORT_TTL_MS).await;
 }

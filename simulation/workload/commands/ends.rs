@@ -2,13 +2,9 @@
 //! the keys' expiry times, which the code calls "ends".
 
 use bytes::Bytes;
-use ringfence_core::{Command, Compare, Op, Put, PutEnd, Relation, Reply, SetEnd, Target, Txn};
+use ringfence_core::{Command, Compare, Op, Put, PutEnd, Relation, SetEnd, Target, Txn};
 
-use super::unexpected;
-use crate::{
-    history::{Action, Answer, Ended},
-    workload::worker::Worker,
-};
+use crate::{history::Action, workload::worker::Worker};
 
 const KEYS: usize = 3;
 /// Every transaction writes this key, so that the checker can find the transaction's log entry even
@@ -26,12 +22,7 @@ pub(in crate::workload) async fn expirer(mut worker: Worker) {
         };
         let (then, otherwise) = (ops(&mut worker, &key), ops(&mut worker, &key));
         let txn = Txn { compare: vec![Compare::new(key, Relation::Greater, target)], then, otherwise };
-        let call = worker.recorder().call(worker.me(), Action::Txn { txn: txn.clone() });
-        call.end(match worker.propose(Command::Txn(txn)).await {
-            Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Txn(reply)),
-            Ok(other) => unexpected(other),
-            Err(ended) => ended,
-        });
+        worker.record(Action::Txn { txn: txn.clone() }, Command::Txn(txn)).await;
         worker.pause().await;
     }
 }

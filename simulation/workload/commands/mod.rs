@@ -17,20 +17,21 @@ pub(super) mod claims;
 pub(super) mod connections;
 pub(super) mod edges;
 pub(super) mod ends;
+pub(super) mod own_writes;
 pub(super) mod raw_watches;
 pub(super) mod rules;
 pub(super) mod settings;
 pub(super) mod transactions;
 pub(super) mod users;
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
-use ringfence_core::{Command, Refusal, Reply, RequestId, query::Query};
-use ringfence_service::{Freshness, InOrder, Service, ServiceError, authorization::Guarded};
+use ringfence_core::{Command, Op, Refusal, Reply, RequestId, Txn, query::Query};
+use ringfence_service::{Freshness, Service, ServiceError, authorization::Guarded};
 
 use super::worker::Worker;
 use crate::{
-    history::{Answer, Ended, FORBIDDEN, Server},
+    history::{Action, Answer, Ended, FORBIDDEN, Server},
     world::{Unanswered, World},
 };
 
@@ -68,20 +69,10 @@ impl DirectCaller {
         }
     }
 
-    /// Proposes a command.
     async fn write(&self, command: Command, id: Option<RequestId>) -> CallResult<Reply> {
         self.ask(move |service| {
             let command = command.clone();
             async move { service.write(command, id).await }
-        })
-        .await
-    }
-
-    /// Proposes a connection's next group of writes.
-    async fn write_in_order(&self, commands: Vec<Command>, first: RequestId, connection: u64) -> CallResult<InOrder> {
-        self.ask(move |service| {
-            let commands = commands.clone();
-            async move { service.write_in_order(commands, first, connection).await }
         })
         .await
     }
@@ -116,16 +107,16 @@ fn name(refusal: &Refusal) -> String {
     format!("{refusal:?}").split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default().to_owned()
 }
 
-/// Treats an answer of an unexpected kind as an unknown outcome.
-fn unexpected<T>(_: T) -> Ended {
-    Ended::Unknown
+/// Builds a transaction that runs one operation.
+fn only(op: Op) -> Command {
+    Command::Txn(Txn { then: vec![op], ..Txn::default() })
 }
 
 /// Converts the reply to a transaction that only writes.
 fn written(reply: CallResult<Reply>) -> Ended {
     match reply {
         Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
-        Ok(other) => unexpected(other),
+        Ok(_) => Ended::Unknown,
         Err(ended) => ended,
     }
 }
@@ -139,5 +130,21 @@ impl Worker {
 
     pub(super) async fn propose(&mut self, command: Command) -> CallResult<Reply> {
         self.new_direct_caller().write(command, None).await
+    }
+
+    /// Proposes a command, and records it as a call. Returns the reply, if the command succeeded.
+    async fn record(&mut self, action: Action, command: Command) -> Option<Reply> {
+        let (call, reply) = (self.begin(action), self.propose(command).await);
+        call.end(match reply.clone() {
+            Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Txn(reply)),
+            Ok(Reply::SessionOpened { id, .. }) => Ended::Ok(Answer::Session { id: id.0 }),
+            Ok(Reply::AccessChanged { revision }) => Ended::Ok(Answer::Rules { revision }),
+            // This is no write: if the state had already reached that revision, nothing changed.
+            Ok(Reply::RevisionAdvanced { revision }) => Ended::Ok(Answer::Unchanged { revision }),
+            Ok(Reply::SessionAttached { .. } | Reply::PermitsSet) => Ended::Ok(Answer::Done),
+            Ok(_) => Ended::Unknown,
+            Err(ended) => ended,
+        });
+        reply.ok()
     }
 }

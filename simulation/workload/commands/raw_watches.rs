@@ -10,7 +10,7 @@ use ringfence_proto::v1::{
     Event, KeyValue, WatchCancel, WatchCreate, WatchProgressRequest, WatchRequest, WatchResponse, event::Kind,
     watch_canceled::Reason, watch_client::WatchClient, watch_request::Request, watch_response::Response,
 };
-use tonic::transport::Endpoint;
+use tonic::{Status, transport::Endpoint};
 
 use crate::{
     history::{Action, Answer, Ended, OpenWatch, Read, Seen, Told, Version, Wants},
@@ -25,6 +25,9 @@ struct Reading {
     snapshot: Vec<Seen>,
     over: bool,
 }
+
+/// A stream's watches, by their ids.
+type Readings = BTreeMap<u64, Reading>;
 
 /// The requests to send on a stream, each with its delay.
 type TimedRequests = Vec<(Duration, Request)>;
@@ -47,7 +50,7 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
         }
         let life = worker.time(500.0, 30_000.0);
         worker.stop().or(tokio::time::timeout(life, follow(&worker, server, asked, &mut readings))).await;
-        let pause = worker.time(1.0, 3_000.0).max(Duration::from_millis(1));
+        let pause = worker.time(1.0, 3_000.0);
         worker.stop().sleep(pause).await;
     }
 }
@@ -81,23 +84,16 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
 }
 
 /// Records all messages of a stream until the stream ends.
-async fn follow(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut BTreeMap<u64, Reading>) {
-    let ended = match said(worker, server, asked, readings).await {
-        Ok(()) => "the stream ended".to_owned(),
-        Err(status) => status.message().to_owned(),
-    };
+async fn follow(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut Readings) {
+    let ended = said(worker, server, asked, readings).await.err();
+    let ended = ended.as_ref().map_or("the stream ended", Status::message);
     for reading in readings.values().filter(|reading| !reading.over) {
-        reading.open.told(Told::Failed(ended.clone()));
+        reading.open.told(Told::Failed(ended.to_owned()));
     }
 }
 
-async fn said(
-    worker: &Worker,
-    server: u64,
-    asked: TimedRequests,
-    readings: &mut BTreeMap<u64, Reading>,
-) -> Result<(), tonic::Status> {
-    let unavailable = |error: tonic::transport::Error| tonic::Status::unavailable(error.to_string());
+async fn said(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut Readings) -> Result<(), Status> {
+    let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
     let channel = Endpoint::from_shared(world::endpoint(server)).map_err(unavailable)?.connect_lazy();
     let requests = stream::iter(asked).then(|(after, request)| async move {
         tokio::time::sleep(after).await;
@@ -148,12 +144,11 @@ fn before(worker: &Worker, event: &Event) {
     let found = seen(prev);
     let action = Action::Get { key: found.key.clone(), read: Read::Stale { min_revision: 0 } };
     let answer = Answer::Read { found: vec![found], revision: kv.mod_revision - 1 };
-    worker.recorder().call(worker.me(), action).end(Ended::Ok(answer));
+    worker.begin(action).end(Ended::Ok(answer));
 }
 
 fn seen(kv: &KeyValue) -> Seen {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Seen { key: text(&kv.key), value: text(&kv.value), mod_revision: kv.mod_revision }
+    Seen::new(&kv.key, &kv.value, kv.mod_revision)
 }
 
 fn version(event: &Event) -> Version {

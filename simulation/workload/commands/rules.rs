@@ -2,13 +2,13 @@
 
 use ringfence_client::Session;
 use ringfence_core::{
-    Command, Op, Put, Reply, RequestId, SessionId, Span, Txn,
+    Command, Op, Put, RequestId, SessionId, Span,
     access::{AccessChange, Rights, Role, Rule, User},
 };
 
-use super::{DirectCaller, unexpected, written};
+use super::{DirectCaller, only, written};
 use crate::{
-    history::{Action, Answer, Ended, Terms},
+    history::{Action, Terms},
     workload::worker::Worker,
 };
 
@@ -28,15 +28,9 @@ fn user(name: &str, role: &str) -> AccessChange {
     AccessChange::PutUser(User { name: name.to_owned(), password: Vec::new().into(), roles: vec![role.to_owned()] })
 }
 
-fn may_write(write: bool) -> AccessChange {
-    writes_below(WRITER, "r/", write)
-}
-
 fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
-    role(
-        name,
-        vec![Rule { span: Span::Prefix(prefix.into()), rights: Rights { read: true, write, ..Rights::default() } }],
-    )
+    let rights = Rights { read: true, write, ..Rights::default() };
+    role(name, vec![Rule { span: Span::Prefix(prefix.into()), rights }])
 }
 
 /// Returns the changes that set up the rules. Each change is paired with whether the writer may
@@ -45,7 +39,7 @@ fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
     vec![
-        (may_write(true), Some(true)),
+        (writes_below(WRITER, "r/", true), Some(true)),
         (role(EVERYBODY, vec![Rule { span: Span::From(Vec::new().into()), rights: all }]), None),
         (user("", EVERYBODY), None),
         (user(WRITER, WRITER), None),
@@ -63,18 +57,12 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
             None => {
                 worker.common.enforced.stop();
                 let allows = worker.chance(0.6);
-                (may_write(allows), Some(allows))
+                (writes_below(WRITER, "r/", allows), Some(allows))
             }
         };
-        let call = worker.recorder().call(worker.me(), Action::ChangeRules { allows });
-        call.end(match worker.propose(Command::ChangeAccess(change)).await {
-            Ok(Reply::AccessChanged { revision }) => {
-                first.next();
-                Ended::Ok(Answer::Rules { revision })
-            }
-            Ok(other) => unexpected(other),
-            Err(ended) => ended,
-        });
+        if worker.record(Action::ChangeRules { allows }, Command::ChangeAccess(change)).await.is_some() {
+            first.next();
+        }
         let pause = worker.time(20.0, if first.peek().is_some() { 300.0 } else { 3_000.0 });
         worker.stop().sleep(pause).await;
     }
@@ -92,19 +80,15 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
             RequestId { session: SessionId(session.id()), sequence: *last }
         });
         let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
-        let put = Put::new(key.clone(), value.clone());
-        let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
+        let command = only(Op::Put(Put::new(key.clone(), value.clone())));
         // A numbered write must come from the anonymous user, who owns the session and may do
         // everything.
-        let caller = match id {
-            Some(_) => worker.new_direct_caller(),
-            None => DirectCaller { principal: WRITER, ..worker.new_direct_caller() },
+        let (principal, action) = match id {
+            Some(id) => ("", Action::Put { key, value, session: id.session.0 }),
+            None => (WRITER, Action::PutOn { terms: Terms::Allowed, key, value }),
         };
-        let action = match id {
-            Some(id) => Action::Put { key, value, session: id.session.0 },
-            None => Action::PutOn { terms: Terms::Allowed, key, value },
-        };
-        let call = worker.recorder().call(worker.me(), action);
+        let caller = DirectCaller { principal, ..worker.new_direct_caller() };
+        let call = worker.begin(action);
         call.end(written(caller.write(command, id).await));
         // Pause only rarely, so that some writes are in flight whenever the rules change.
         if worker.chance(0.3) {

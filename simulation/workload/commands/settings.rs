@@ -3,9 +3,8 @@
 
 use ringfence_core::{Command, Reply};
 
-use super::unexpected;
 use crate::{
-    history::{Action, Answer, Ended},
+    history::{Action, Answer},
     workload::{Sharing, ended, locks, worker::Worker},
 };
 
@@ -29,34 +28,21 @@ pub(in crate::workload) async fn operator(mut worker: Worker) {
 
 async fn set_permits(worker: &mut Worker, lock: String) {
     let permits = worker.below(6) as u32;
-    let call = worker.recorder().call(worker.me(), Action::SetPermits { lock: lock.clone(), permits });
+    let action = Action::SetPermits { lock: lock.clone(), permits };
     if worker.chance(0.5) {
-        let client = worker.client();
-        let set = client.locks().set_permits(&lock, (permits > 0).then_some(permits)).await;
-        return call.end(match set {
-            Ok(()) => Ended::Ok(Answer::Done),
-            Err(error) => ended::write(&error),
-        });
+        let locks = worker.client().locks();
+        let set = locks.set_permits(&lock, (permits > 0).then_some(permits));
+        worker.call(action, set, |()| Answer::Done, ended::write).await.ok();
+    } else {
+        worker.record(action, Command::SetPermits { name: lock.into(), permits }).await;
     }
-    call.end(match worker.propose(Command::SetPermits { name: lock.into(), permits }).await {
-        Ok(Reply::PermitsSet) => Ended::Ok(Answer::Done),
-        Ok(other) => unexpected(other),
-        Err(ended) => ended,
-    });
 }
 
 async fn advance(worker: &mut Worker) {
     let jump = JUMPS[worker.below(JUMPS.len())];
     let to = if jump == 0 { 0 } else { worker.seen() + jump };
-    let call = worker.recorder().call(worker.me(), Action::Advance { to });
-    call.end(match worker.propose(Command::AdvanceRevision { to }).await {
-        Ok(Reply::RevisionAdvanced { revision }) => {
-            worker.saw(revision);
-            // Don't record this as a write: if the state had already reached that revision, the
-            // command changed nothing.
-            Ended::Ok(Answer::Unchanged { revision })
-        }
-        Ok(other) => unexpected(other),
-        Err(ended) => ended,
-    });
+    let reply = worker.record(Action::Advance { to }, Command::AdvanceRevision { to }).await;
+    if let Some(Reply::RevisionAdvanced { revision }) = reply {
+        worker.saw(revision);
+    }
 }

@@ -7,7 +7,7 @@ use ringfence_core::{Command, Compare, Op, Put, Relation, RequestId, SessionId, 
 use ringfence_probes::{hit, marks};
 
 use super::{
-    DirectCaller,
+    DirectCaller, only,
     rules::{INTRUDER, KEYS, WRITER},
     written,
 };
@@ -47,8 +47,8 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
 /// still alive.
 async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
-    let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });
-    let call = worker.recorder().call(worker.me(), Action::PutOn { terms: Terms::Allowed, key, value });
+    let command = only(Op::Put(Put::new(key.clone(), value.clone())));
+    let call = worker.begin(Action::PutOn { terms: Terms::Allowed, key, value });
     let first = written(caller_as(worker, WRITER).write(command.clone(), Some(id)).await);
     worker.rest(50.0, 1_500.0).await;
     let second = written(caller_as(worker, WRITER).write(command, Some(id)).await);
@@ -84,7 +84,7 @@ pub(in crate::workload) async fn intruder(mut worker: Worker) {
             txn = choosing(&mut worker, Op::Txn(txn));
         }
         let action = Action::PutOn { terms: Terms::Foreign { session: session.0 }, key, value };
-        let call = worker.recorder().call(worker.me(), action);
+        let call = worker.begin(action);
         let ended = written(caller_as(&mut worker, INTRUDER).write(Command::Txn(txn), id).await);
         if matches!(&ended, Ended::Refused(why) if why == "SessionForeign") {
             hit(marks::FOREIGN_SESSION_REFUSED);

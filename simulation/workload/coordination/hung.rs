@@ -31,8 +31,7 @@ pub(in crate::workload) async fn hung_holder(mut worker: Worker) {
 async fn one_turn(worker: &mut Worker) {
     let (wanted, limit_ms) = (wanted(worker), worker.time(20.0, 2_000.0).as_millis() as u64);
     let lock = worker.client().lock(&wanted.lock).mode(wanted.lock_mode()).ttl(worker.time(500.0, 2_000.0));
-    let (name, mode) = (wanted.lock.clone(), wanted.mode);
-    let action = Action::Acquire { lock: name, mode, session: 0, suffix: String::new(), only_if_free: false };
+    let action = Action::acquire(&wanted.lock, wanted.mode, 0);
     let acquire = lock.max_hold(Duration::from_millis(limit_ms)).acquire();
     let call = worker.call(action, acquire, |guard| Answer::Token { token: guard.token() }, |_| Ended::Unknown);
     let Ok(Ok(guard)) = timeout(PATIENCE, call).await else { return };
@@ -43,7 +42,7 @@ async fn one_turn(worker: &mut Worker) {
     // The interrupted holder still owns the lock until its lease ends. It either releases the lock
     // in that time, or hangs.
     let (hangs, has_lease) = (worker.chance(0.4), || guard.session().is_valid());
-    while worker.recorder().belief(worker.me(), &wanted.lock, mode, guard.token(), has_lease) {
+    while worker.recorder().belief(worker.me(), &wanted.lock, wanted.mode, guard.token(), has_lease) {
         if !hangs && worker.chance(0.3) {
             return drop(guard.release().await);
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ringfence_client::Session;
 use ringfence_core::{Claim, Command, SessionId};
 use ringfence_probes::hit;
-use ringfence_proto::v1::{LockAcquireAllRequest, LockMode, LockSetMember, lock_client::LockClient};
+use ringfence_proto::v1::{LockAcquireAllRequest, LockMode, LockSetMember};
 
 use super::{
     marks,
@@ -60,15 +60,9 @@ async fn one_turn(worker: &mut Worker, session: &Session) {
 
 /// Asks a random server for the set, and returns the set's tokens.
 async fn acquire(worker: &mut Worker, locks: &[Wanted], session_id: u64, attempt: u64) -> Option<Vec<u64>> {
-    let member = |wanted: &Wanted| LockSetMember {
-        name: wanted.lock.clone().into(),
-        mode: LockMode::Exclusive.into(),
-        permits: 0,
-    };
+    let mode = LockMode::Exclusive.into();
+    let member = |wanted: &Wanted| LockSetMember { name: wanted.lock.clone().into(), mode, permits: 0 };
     let locks = locks.iter().map(member).collect();
     let question = LockAcquireAllRequest { session_id, suffix: SUFFIX, locks, attempt, ..Default::default() };
-    let caller = worker.new_grpc_caller();
-    let answer =
-        caller.ask(question, |channel, request| async move { LockClient::new(channel).acquire_all(request).await });
-    Some(answer.await.ok()?.claims.iter().map(|claim| claim.token).collect())
+    Some(worker.new_grpc_caller().ask(question).await.ok()?.claims.iter().map(|claim| claim.token).collect())
 }

@@ -121,7 +121,7 @@ async fn use_set(worker: &mut Worker, locks: &[Wanted], open: OpenSet, guard: Op
     hold(worker, locks, &tokens, || guard.is_valid()).await;
     let session = guard.session().id();
     let release = |(wanted, token): (&Wanted, &u64)| {
-        worker.recorder().call(worker.me(), Action::Release { lock: wanted.lock.clone(), session, token: *token })
+        worker.begin(Action::Release { lock: wanted.lock.clone(), session, token: *token })
     };
     let calls: Vec<OpenCall> = locks.iter().zip(&tokens).map(release).collect();
     if guard.release().await.is_ok() {

@@ -30,13 +30,7 @@ pub(super) async fn run(mut worker: Worker) {
 
 async fn take_and_release(worker: &Worker, session: &Session) {
     let (lock, id) = (LOCK.to_owned(), session.id());
-    let action = Action::Acquire {
-        lock: lock.clone(),
-        mode: Mode::Exclusive,
-        session: id,
-        suffix: String::new(),
-        only_if_free: true,
-    };
+    let action = Action::claim(LOCK, Mode::Exclusive, id, true);
     let taken = worker.shared.client.lock(LOCK).session(session).try_acquire();
     let taken = worker.call(action, taken, |guard| Answer::Token { token: guard.token() }, |_| Ended::Unknown).await;
     if let Ok(guard) = taken {

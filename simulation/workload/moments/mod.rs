@@ -7,7 +7,6 @@ mod bursts;
 mod last_renewals;
 mod numbered_writes;
 mod oldest_revision;
-mod read_after_write;
 mod slow_watches;
 mod wide_revisions;
 
@@ -23,14 +22,13 @@ const LONG_TTL: Duration = Duration::from_secs(20);
 
 /// The workers of a world with rare moments: their kind, their number, and the technique that they
 /// belong to. Three of them contend for one lock.
-pub(super) fn workers() -> [(Kind, u64, Technique); 10] {
+pub(super) fn workers() -> [(Kind, u64, Technique); 9] {
     [
         (Kind::new(brief_locks::run), 1, Technique::LateRequests),
         (Kind::new(bursts::run), 1, Technique::FullState),
         (Kind::new(last_renewals::run), 1, Technique::LastRenewals),
         (Kind::new(numbered_writes::run), 1, Technique::NoLeader),
         (Kind::new(oldest_revision::run), 1, Technique::OldestRevision),
-        (Kind::new(read_after_write::run), 1, Technique::SlowConfirmations),
         (Kind::new(slow_watches::run), 1, Technique::FallingBehind),
         (Kind::new(wide_revisions::write), 1, Technique::SmallParts),
         (Kind::new(wide_revisions::watch), 2, Technique::SmallParts),

@@ -30,7 +30,7 @@ async fn write(worker: &mut Worker, id: RequestId) {
     let Some(server) = worker.any_server() else { return };
     let (key, value, world) = (worker.key(), worker.value(), &worker.common.testbed);
     let txn = Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() };
-    let call = worker.recorder().call(worker.me(), Action::Put { key, value, session: id.session.0 });
+    let call = worker.begin(Action::Put { key, value, session: id.session.0 });
     world.emit_on_leader(Happening::NumberedWriteSent);
     let asked = world.ask(server, move |service| {
         let txn = txn.clone();

@@ -6,7 +6,7 @@ use ringfence_client::GetOptions;
 
 use crate::{
     history::{Action, Answer, Ended},
-    workload::{ended, keys, reads::seen, worker::Worker},
+    workload::{ended, keys, worker::Worker},
 };
 
 const READS: usize = 12;
@@ -32,14 +32,5 @@ async fn read_at(worker: &mut Worker, revision: u64) {
     let Some(server) = worker.any_server() else { return };
     let (kv, action) = (worker.at(server).kv(), Action::ListAt { prefix: "k/".to_owned(), revision });
     let read = kv.get_with(GetOptions::prefix("k/").at_revision(revision));
-    drop(
-        worker
-            .call(
-                action,
-                read,
-                |read| Answer::Read { found: read.kvs.iter().map(seen).collect(), revision },
-                ended::read,
-            )
-            .await,
-    );
+    worker.call(action, read, |read| keys::answered(read, revision), ended::read).await.ok();
 }

@@ -74,7 +74,7 @@ impl Fleet {
         sleep(RECOVERY).await;
         self.environment.over.stop();
         let stopped = timeout(STOP_TIME_MAX, futures::future::join_all(self.machines)).await;
-        record_keyspace(&self.environment.world).await?;
+        record_keyspace(&self.environment.world, false).await?;
         stopped.map(drop).map_err(|_| format!("a process doesn't finish within {STOP_TIME_MAX:?}"))
     }
 }

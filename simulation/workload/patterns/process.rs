@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::{
     history::{
         ClientId,
-        patterns::{NAME, Note},
+        patterns::{NAME, Note, Noted},
     },
     workload::Stop,
     world::World,
@@ -36,7 +36,6 @@ impl Environment {
         self.counter.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Draws a number below `end`.
     pub fn draw(&self, end: u64) -> u64 {
         xxh3_64_with_seed(&self.unique().to_le_bytes(), self.world.plan().seed) % end
     }
@@ -83,7 +82,8 @@ impl Deref for Process {
 
 impl Process {
     pub fn note(&self, note: Note) {
-        self.world.recorder().pattern(self.machine, self.id, note);
+        let noted = Noted { at: self.world.recorder().now(), client: self.machine, process: self.id, note };
+        self.world.recorder().add(|history| history.patterns.push(noted));
     }
 
     /// Runs `work` until a deployment replaces this process, or until the time for recovery is

@@ -3,11 +3,21 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringfence_etcd_proto::etcdserverpb::{
-    Compare,
-    compare::{CompareResult, CompareTarget, TargetUnion},
+use ringfence_etcd_proto::{
+    etcdserverpb::{
+        self as etcd, Compare,
+        compare::{CompareResult, CompareTarget, TargetUnion},
+        kv_client::KvClient,
+        lease_client::LeaseClient,
+    },
+    v3electionpb::{self, election_client::ElectionClient as EtcdElection},
+    v3lockpb::{self, lock_client::LockClient as EtcdLock},
 };
 use ringfence_probes::callers::Caller;
+use ringfence_proto::v1::{
+    self, cluster_client::ClusterClient, election_client::ElectionClient, lock_client::LockClient,
+    session_client::SessionClient,
+};
 use tonic::{
     Request, Response, Status,
     transport::{Channel, Endpoint},
@@ -30,7 +40,12 @@ impl GrpcCaller {
     }
 
     /// Makes a call. If the call is dropped or times out, the server learns of the cancellation.
-    pub(in crate::workload) async fn ask<Q, A, F>(
+    pub(in crate::workload) async fn ask<Q: Question>(self, question: Q) -> Result<Q::Answer, Status> {
+        self.ask_by(question, Q::send).await
+    }
+
+    /// Like [`Self::ask`], for a call that isn't a [`Question`].
+    pub(super) async fn ask_by<Q, A, F>(
         self,
         question: Q,
         call: impl FnOnce(Channel, Request<Q>) -> F,
@@ -45,6 +60,53 @@ impl GrpcCaller {
         let answer = tokio::time::timeout(self.patience, caller.waits_for(call(channel, request))).await;
         Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
     }
+}
+
+/// A request that belongs to one unary call.
+pub(in crate::workload) trait Question: Sized {
+    type Answer;
+    fn send(channel: Channel, request: Request<Self>) -> impl Future<Output = Reply<Self::Answer>> + Send;
+}
+
+type Reply<A> = Result<Response<A>, Status>;
+
+macro_rules! questions {
+    ($($client:ident.$method:ident($question:ty) -> $answer:ty;)*) => {$(
+        impl Question for $question {
+            type Answer = $answer;
+            async fn send(channel: Channel, request: Request<Self>) -> Reply<$answer> {
+                $client::new(channel).$method(request).await
+            }
+        }
+    )*};
+}
+
+questions! {
+    ClusterClient.status(v1::ClusterStatusRequest) -> v1::ClusterStatusResponse;
+    ElectionClient.campaign(v1::ElectionCampaignRequest) -> v1::ElectionCampaignResponse;
+    ElectionClient.resign(v1::ElectionResignRequest) -> v1::ElectionResignResponse;
+    LockClient.acquire(v1::LockAcquireRequest) -> v1::LockAcquireResponse;
+    LockClient.acquire_all(v1::LockAcquireAllRequest) -> v1::LockAcquireAllResponse;
+    LockClient.hold(v1::LockHoldRequest) -> v1::LockHoldResponse;
+    LockClient.list(v1::LockListRequest) -> v1::LockListResponse;
+    LockClient.release(v1::LockReleaseRequest) -> v1::LockReleaseResponse;
+    LockClient.try_acquire(v1::LockTryAcquireRequest) -> v1::LockAcquireResponse;
+    LockClient.validate(v1::LockValidateRequest) -> v1::LockValidateResponse;
+    SessionClient.close(v1::SessionCloseRequest) -> v1::SessionCloseResponse;
+    SessionClient.describe(v1::SessionDescribeRequest) -> v1::SessionDescribeResponse;
+    SessionClient.list(v1::SessionListRequest) -> v1::SessionListResponse;
+    SessionClient.open(v1::SessionOpenRequest) -> v1::SessionOpenResponse;
+    SessionClient.renew_once(v1::SessionRenewRequest) -> v1::SessionRenewResponse;
+    KvClient.delete_range(etcd::DeleteRangeRequest) -> etcd::DeleteRangeResponse;
+    KvClient.range(etcd::RangeRequest) -> etcd::RangeResponse;
+    KvClient.txn(etcd::TxnRequest) -> etcd::TxnResponse;
+    LeaseClient.lease_grant(etcd::LeaseGrantRequest) -> etcd::LeaseGrantResponse;
+    LeaseClient.lease_revoke(etcd::LeaseRevokeRequest) -> etcd::LeaseRevokeResponse;
+    EtcdElection.campaign(v3electionpb::CampaignRequest) -> v3electionpb::CampaignResponse;
+    EtcdElection.proclaim(v3electionpb::ProclaimRequest) -> v3electionpb::ProclaimResponse;
+    EtcdElection.resign(v3electionpb::ResignRequest) -> v3electionpb::ResignResponse;
+    EtcdLock.lock(v3lockpb::LockRequest) -> v3lockpb::LockResponse;
+    EtcdLock.unlock(v3lockpb::UnlockRequest) -> v3lockpb::UnlockResponse;
 }
 
 /// Builds a comparison of a key's creation revision. The revision 0 means that the key is absent.

@@ -8,13 +8,9 @@ use std::{
 
 use futures::future::select;
 use ringfence_probes::hooks;
-use ringfence_proto::v1::{
-    ClaimsReport, HoldState, LockHoldRequest, LockHoldResponse, SessionRenewRequest, lock_client::LockClient,
-    session_client::SessionClient,
-};
+use ringfence_proto::v1::{ClaimsReport, HoldState, LockHoldRequest, SessionCloseRequest, SessionRenewRequest};
 use ringfence_service::writes::random_session_id;
 use tokio::time::sleep;
-use tonic::Status;
 
 use super::calls::GrpcCaller;
 use crate::{
@@ -51,7 +47,7 @@ pub(in crate::workload) async fn holder(mut worker: Worker) {
         let stop = worker.stop();
         stop.or(select(Box::pin(hold(&mut worker, request.clone(), &lease)), Box::pin(believe))).await;
         let open = recorder.call(me, Action::CloseSession { session: request.holder_id });
-        if worker.new_grpc_caller().close(request.holder_id).await.is_ok() {
+        if worker.new_grpc_caller().ask(SessionCloseRequest { session_id: request.holder_id }).await.is_ok() {
             open.end(Ended::Ok(Answer::Done));
         }
         worker.rest(200.0, 2_000.0).await;
@@ -61,14 +57,14 @@ pub(in crate::workload) async fn holder(mut worker: Worker) {
 /// Repeats the call until the claim is lost, or the work is done.
 async fn hold(worker: &mut Worker, mut request: LockHoldRequest, lease: &Lease) {
     let ttl = Duration::from_millis(request.ttl_ms);
-    let mut acquiring = Some(worker.recorder().call(worker.me(), acquire(&request)));
+    let mut acquiring = Some(worker.begin(acquire(&request)));
     for _ in 0..CALLS_MAX {
         if worker.chance(if request.token == 0 { 0.2 } else { 0.1 }) {
             send_late(worker, request.clone());
         }
         let (sent, sent_ns) = (worker.recorder().now(), hooks::local_ns());
         let caller = GrpcCaller { patience: ttl / 2, ..worker.new_grpc_caller() };
-        let Ok(answer) = caller.hold(request.clone()).await else {
+        let Ok(answer) = caller.ask(request.clone()).await else {
             worker.rest(20.0, 200.0).await;
             continue;
         };
@@ -89,6 +85,7 @@ async fn hold(worker: &mut Worker, mut request: LockHoldRequest, lease: &Lease) 
             if let Some(call) = acquiring.take() {
                 call.end(Ended::Ok(Answer::Token { token: answer.token }));
             }
+            hooks::trusted(request.holder_id, ttl, sent, Duration::from_millis(answer.valid_ms));
             lease.token.store(answer.token, Ordering::Relaxed);
             lease.until_ns.store(sent_ns + answer.valid_ms * 1_000_000, Ordering::Relaxed);
             if worker.chance(0.3) {
@@ -106,10 +103,10 @@ async fn hold(worker: &mut Worker, mut request: LockHoldRequest, lease: &Lease) 
 
 /// Renews the session without `Hold`, and records the news of its claim.
 async fn renew(worker: &mut Worker, hold: &LockHoldRequest) {
-    let (sent, question) =
-        (worker.recorder().now(), SessionRenewRequest { session_ids: vec![hold.holder_id], request: 0 });
-    let call = |channel, request| async { SessionClient::new(channel).renew_once(request).await };
-    let Ok(answer) = worker.new_grpc_caller().ask(question, call).await else { return };
+    let (sent, caller) = (worker.recorder().now(), worker.new_grpc_caller());
+    let Ok(answer) = caller.ask(SessionRenewRequest { session_ids: vec![hold.holder_id], request: 0 }).await else {
+        return;
+    };
     for renewal in answer.renewals.iter().filter(|renewal| renewal.claims() == ClaimsReport::Complete) {
         let standing = match hold.token {
             token if renewal.held_tokens.contains(&token) => Standing::Held,
@@ -127,7 +124,7 @@ fn send_late(worker: &mut Worker, request: LockHoldRequest) {
     tokio::spawn(async move {
         sleep(delay).await;
         let _may_queue = (request.token == 0).then(|| recorder.call(me, acquire(&request)));
-        drop(caller.hold(request).await);
+        drop(caller.ask(request).await);
     });
 }
 
@@ -138,10 +135,4 @@ fn acquire(request: &LockHoldRequest) -> Action {
 fn record(worker: &Worker, (asked, answered): (u64, u64), standing: Standing, sent: Time) {
     let news = News { client: worker.me(), asked, answered, standing, sent, received: worker.recorder().now() };
     worker.recorder().add(|history| history.holds.push(news));
-}
-
-impl GrpcCaller {
-    async fn hold(self, question: LockHoldRequest) -> Result<LockHoldResponse, Status> {
-        self.ask(question, |channel, request| async { LockClient::new(channel).hold(request).await }).await
-    }
 }

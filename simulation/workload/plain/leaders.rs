@@ -2,37 +2,32 @@
 
 use rand::RngExt as _;
 use ringfence_etcd_proto::{
-    etcdserverpb::{PutRequest, RequestOp, TxnRequest, kv_client::KvClient, request_op::Request},
-    v3electionpb::{self, LeaderKey, ProclaimRequest},
+    etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},
+    v3electionpb::{LeaderKey, ProclaimRequest},
 };
 use ringfence_proto::v1::{ElectionObserveRequest, election_client::ElectionClient};
 use tonic::Status;
 
 use super::calls::{GrpcCaller, created_in};
 use crate::{
-    history::{Action, Answer, Awaited, Ended, Observed},
+    history::{Action, Answer, Awaited, Ended, Observed, text},
     workload::{elections, worker::Worker},
 };
 
 /// Changes a leader's value, either through the election service, or with a transaction as etcd's
 /// Go client does.
 pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
-    let (lock, value) = (String::from_utf8_lossy(&leader.name).into_owned(), worker.value());
+    let (lock, value) = (text(&leader.name), worker.value());
     let action = Action::Proclaim { lock, token: leader.rev.unsigned_abs(), value: value.clone() };
-    let (call, caller) = (worker.recorder().call(worker.me(), action), worker.new_grpc_caller());
+    let (call, caller) = (worker.begin(action), worker.new_grpc_caller());
     let is_done = if worker.chance(0.5) {
-        let question = ProclaimRequest { leader: Some(leader), value: value.into() };
-        let done = caller.ask(question, |channel, request| async move {
-            v3electionpb::election_client::ElectionClient::new(channel).proclaim(request).await
-        });
-        done.await.is_ok()
+        caller.ask(ProclaimRequest { leader: Some(leader), value: value.into() }).await.is_ok()
     } else {
         let put =
             PutRequest { key: leader.key.clone(), value: value.into(), lease: leader.lease, ..Default::default() };
         let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
         let question = TxnRequest { compare: vec![created_in(leader.key, leader.rev)], success, failure: Vec::new() };
-        let done = caller.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await });
-        done.await.is_ok_and(|done| done.succeeded)
+        caller.ask(question).await.is_ok_and(|done| done.succeeded)
     };
     if is_done {
         call.end(Ended::Ok(Answer::Done));
@@ -57,9 +52,10 @@ async fn listen(worker: &Worker, caller: GrpcCaller, election: String, observer:
     while let Some(view) = views.message().await? {
         let revision = view.header.unwrap_or_default().revision;
         let leader = view.leader.as_ref().map(|leader| leader.token);
-        let value = String::from_utf8_lossy(&view.leader.unwrap_or_default().value).into_owned();
-        let (at, election) = (recorder.now(), election.clone());
-        recorder.observed(Observed { client, observer, at, election, leader, value, revision });
+        let value = text(&view.leader.unwrap_or_default().value);
+        let observed =
+            Observed { client, observer, at: recorder.now(), election: election.clone(), leader, value, revision };
+        recorder.add(|history| history.observed.push(observed));
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use ringfence_etcd_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, lease_client::LeaseClient,
 };
 use ringfence_probes::hooks;
+use ringfence_proto::v1::{SessionCloseRequest, SessionOpenRequest, SessionRenewRequest};
 use tonic::Status;
 
 use super::calls::GrpcCaller;
@@ -68,8 +69,15 @@ impl Lease {
         let testbed = worker.common.testbed.clone();
         let (api, caller, sent) = (Api::any(worker), worker.new_grpc_caller(), Sent::now(&testbed));
         let (id, ttl) = match api {
-            Api::Etcd => caller.grant(seconds).await?,
-            Api::Own => caller.open(Duration::from_secs(seconds)).await?,
+            Api::Etcd => {
+                let granted = caller.ask(LeaseGrantRequest { ttl: seconds.cast_signed(), id: 0 }).await?;
+                (granted.id.unsigned_abs(), Duration::from_secs(granted.ttl.unsigned_abs()))
+            }
+            Api::Own => {
+                let question = SessionOpenRequest { ttl_ms: seconds * 1000, owner: "plain".to_owned(), claim: None };
+                let opened = caller.ask(question).await?;
+                (opened.session_id, Duration::from_millis(opened.ttl_ms))
+            }
         };
         let until = Arc::new(AtomicU64::new(sent.answered(id, ttl)));
         let first = worker.rng.random_range(0..4);
@@ -84,8 +92,8 @@ impl Lease {
     /// Ends the lease in the cluster.
     pub(super) async fn revoke(self, api: Api, caller: GrpcCaller) -> Result<(), Status> {
         match api {
-            Api::Etcd => caller.revoke(self.id).await,
-            Api::Own => caller.close(self.id).await,
+            Api::Etcd => caller.ask(LeaseRevokeRequest { id: self.id.cast_signed() }).await.map(drop),
+            Api::Own => caller.ask(SessionCloseRequest { session_id: self.id }).await.map(drop),
         }
     }
 }
@@ -120,33 +128,23 @@ async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, 
     }
 }
 
-/// The calls of etcd's API.
 impl GrpcCaller {
-    async fn grant(self, seconds: u64) -> Result<(u64, Duration), Status> {
-        let question = LeaseGrantRequest { ttl: seconds.cast_signed(), id: 0 };
-        let granted = self
-            .ask(question, |channel, request| async move { LeaseClient::new(channel).lease_grant(request).await })
-            .await?;
-        Ok((granted.id.unsigned_abs(), Duration::from_secs(granted.ttl.unsigned_abs())))
-    }
-
-    /// Renews a lease. Returns whether the lease is alive, or `None` if the stream ended without an
-    /// answer.
+    /// Renews a lease by etcd's API. Returns whether the lease is alive, or `None` if the stream
+    /// ended without an answer.
     async fn keep_alive(self, id: u64) -> Result<Option<bool>, Status> {
         // Keep the request stream open, since ending it would end the response stream.
         let requests = stream::once(future::ready(LeaseKeepAliveRequest { id: id.cast_signed() }));
         let requests = requests.chain(stream::pending());
-        let answered = self.ask(requests, |channel, request| async move {
+        let answered = self.ask_by(requests, |channel, request| async move {
             let mut answers = LeaseClient::new(channel).lease_keep_alive(request).await?.into_inner();
             answers.message().await.map(tonic::Response::new)
         });
         Ok(answered.await?.map(|answer| answer.ttl > 0))
     }
 
-    async fn revoke(self, id: u64) -> Result<(), Status> {
-        let question = LeaseRevokeRequest { id: id.cast_signed() };
-        self.ask(question, |channel, request| async move { LeaseClient::new(channel).lease_revoke(request).await })
-            .await?;
-        Ok(())
+    /// Like [`Self::keep_alive`], by our own API.
+    async fn renew_once(self, id: u64) -> Result<Option<bool>, Status> {
+        let renewals = self.ask(SessionRenewRequest { session_ids: vec![id], request: 0 }).await?.renewals;
+        Ok(renewals.iter().find(|renewal| renewal.session_id == id).map(|renewal| renewal.alive))
     }
 }

@@ -1,11 +1,8 @@
 //! Lists and describes locks, sessions and members page by page, as dashboards and monitors do.
 
-use std::future::Future;
-
 use ringfence_proto::v1::{
     ClusterStatusRequest, Consistency, LockListRequest, LockSummary, LockValidateRequest, ResponseHeader,
-    SessionDescribeRequest, SessionListRequest, cluster_client::ClusterClient, lock_client::LockClient,
-    session_client::SessionClient,
+    SessionDescribeRequest, SessionListRequest,
 };
 use tonic::Status;
 
@@ -22,179 +19,111 @@ use crate::{
 /// A worker that inspects locks, sessions and members.
 pub(in crate::workload) async fn inspector(mut worker: Worker) {
     while !worker.stopped() {
-        match worker.below(5) {
-            0 | 1 => locks(&mut worker).await,
-            2 | 3 => sessions(&mut worker).await,
-            _ => members(&mut worker).await,
+        let list = match worker.below(5) {
+            0 | 1 => {
+                let prefix = ["", "l/", "e/"][worker.below(3)].to_owned();
+                Some(Look::Locks { prefix, after: String::new(), limit: worker.below(3) + 1 })
+            }
+            2 | 3 => Some(Look::Sessions { after: 0, limit: worker.below(4) + 1 }),
+            _ => None,
+        };
+        match list {
+            Some(list) => browse(&mut worker, list).await,
+            None => members(&mut worker).await,
         }
         worker.pause().await;
     }
 }
 
-/// Lists locks, and validates some of their owners' tokens.
-async fn locks(worker: &mut Worker) {
-    let (prefix, limit) = (["", "l/", "e/"][worker.below(3)].to_owned(), worker.below(3) + 1);
-    let (mut after, mut goes_on) = (String::new(), true);
-    while goes_on && !worker.stopped() {
-        let look = Look::Locks { prefix: prefix.clone(), after: after.clone(), limit };
-        let listed = shown(worker, look, |caller, fresh| caller.locks(prefix.clone(), after, limit, fresh));
-        let Some(page) = listed.await else { return };
-        let Some((lock, token)) = page.items.into_iter().next_back() else { return };
-        (after, goes_on) = (lock.clone(), page.goes_on);
+/// Reads a list page by page, and sometimes asks about a page's last item.
+async fn browse(worker: &mut Worker, mut list: Look) {
+    while !worker.stopped() {
+        let Some(Page { more, last: Some((detail, next)), .. }) = shown(worker, list).await else { return };
         if worker.chance(0.5) {
-            let look = Look::Owner { lock: lock.clone(), token };
-            shown(worker, look, |caller, fresh| caller.owner(lock, token, fresh)).await;
+            shown(worker, detail).await;
         }
-    }
-}
-
-/// Lists sessions, and reads the keys of some.
-async fn sessions(worker: &mut Worker) {
-    let limit = worker.below(4) + 1;
-    let (mut after, mut goes_on) = (0, true);
-    while goes_on && !worker.stopped() {
-        let look = Look::Sessions { after, limit };
-        let listed = shown(worker, look, |caller, fresh| caller.sessions(after, limit, fresh));
-        let Some(page) = listed.await else { return };
-        let Some(session) = page.items.last().copied() else { return };
-        (after, goes_on) = (session, page.goes_on);
-        if worker.chance(0.5) {
-            shown(worker, Look::Keys { session }, |caller, fresh| caller.keys(session, fresh)).await;
+        if !more {
+            return;
         }
+        list = next;
     }
 }
 
 /// Asks one server for either its own status or the status of all members.
 async fn members(worker: &mut Worker) {
     let question = ClusterStatusRequest { local: worker.chance(0.5) };
-    let caller = worker.new_grpc_caller();
-    let response =
-        caller.ask(question, |channel, request| async move { ClusterClient::new(channel).status(request).await });
-    let Ok(response) = response.await else { return };
-    let recorder = worker.recorder();
+    let Ok(response) = worker.new_grpc_caller().ask(question).await else { return };
+    let at = worker.recorder().now();
     for status in response.members.iter().filter(|status| status.reachable) {
-        recorder.account(Account {
-            at: recorder.now(),
-            server: status.member.as_ref().map_or(0, |member| member.node_id),
-            index: status.applied_index,
-            hash: status.state_hash,
-            revision: status.revision,
-        });
-    }
-}
-
-/// The request fields that set a read's freshness.
-#[derive(Clone, Copy)]
-struct Fresh {
-    consistency: i32,
-    min_revision: u64,
-}
-
-impl From<Read> for Fresh {
-    fn from(read: Read) -> Self {
-        match read {
-            Read::Linearizable => Self { consistency: Consistency::Linearizable.into(), min_revision: 0 },
-            Read::Stale { min_revision } => Self { consistency: Consistency::Stale.into(), min_revision },
-        }
+        let (server, index) = (status.member.as_ref().map_or(0, |member| member.node_id), status.applied_index);
+        let account = Account { at, server, index, hash: status.state_hash, revision: status.revision };
+        worker.recorder().add(|history| history.accounts.push(account));
     }
 }
 
 /// A page of a list, or the description of one item.
-struct Page<T> {
-    revision: u64,
+#[derive(Default)]
+struct Page {
+    header: Option<ResponseHeader>,
     lines: Vec<String>,
-    items: Vec<T>,
-    goes_on: bool,
-}
-
-impl<T> Page<T> {
-    fn new(header: Option<ResponseHeader>, items: Vec<(T, String)>, goes_on: bool) -> Self {
-        let (items, mut lines): (Vec<T>, Vec<String>) = items.into_iter().unzip();
-        lines.extend(goes_on.then(|| MORE.to_owned()));
-        Self { revision: header.unwrap_or_default().revision, lines, items, goes_on }
-    }
+    more: bool,
+    /// The query about a list's last item, and the query for the items after it.
+    last: Option<(Look, Look)>,
 }
 
 /// Makes a query, and records its answer.
-async fn shown<T, F>(worker: &mut Worker, look: Look, ask: impl FnOnce(GrpcCaller, Fresh) -> F) -> Option<Page<T>>
-where
-    F: Future<Output = Result<Page<T>, Status>>,
-{
-    let read = match worker.below(4) {
-        0 => Read::Stale { min_revision: worker.seen() },
-        _ => Read::Linearizable,
-    };
-    let asked = ask(worker.new_grpc_caller(), read.into());
-    let open = worker.recorder().call(worker.me(), Action::Look { look, read });
-    match asked.await {
-        Ok(page) => {
-            worker.saw(page.revision);
-            open.end(Ended::Ok(Answer::Shown { lines: page.lines.clone(), revision: page.revision }));
-            Some(page)
+async fn shown(worker: &mut Worker, look: Look) -> Option<Page> {
+    let read = if worker.below(4) == 0 { Read::Stale { min_revision: worker.seen() } } else { Read::Linearizable };
+    let open = worker.begin(Action::Look { look: look.clone(), read });
+    let page = ask(worker.new_grpc_caller(), look, read).await;
+    open.end(match &page {
+        Ok(Page { header, lines, more, .. }) => {
+            let revision = header.as_ref().map_or(0, |header| header.revision);
+            worker.saw(revision);
+            let lines = lines.iter().cloned().chain(more.then(|| MORE.to_owned())).collect();
+            Ended::Ok(Answer::Shown { lines, revision })
         }
-        Err(status) => {
-            open.end(Ended::Refused(status.message().to_owned()));
-            None
-        }
-    }
+        Err(status) => Ended::Refused(status.message().to_owned()),
+    });
+    page.ok()
 }
 
-impl GrpcCaller {
-    /// Lists locks, each with the token of its oldest owner.
-    async fn locks(
-        self,
-        prefix: String,
-        after: String,
-        limit: usize,
-        Fresh { consistency, min_revision }: Fresh,
-    ) -> Result<Page<(String, u64)>, Status> {
-        let (prefix, after, limit) = (prefix.into(), after.into(), limit as u32);
-        let question = LockListRequest { prefix, after, limit, consistency, min_revision };
-        let response =
-            self.ask(question, |channel, request| async move { LockClient::new(channel).list(request).await });
-        let response = response.await?;
-        let lock = |lock: LockSummary| {
-            let (name, owner) = (text(&lock.name), lock.owner.map_or(0, |owner| owner.token));
-            let line = looks::lock(&name, owner, lock.owners, lock.waiting);
-            ((name, owner), line)
-        };
-        Ok(Page::new(response.header, response.locks.into_iter().map(lock).collect(), response.more))
-    }
-
-    async fn owner(
-        self,
-        lock: String,
-        token: u64,
-        Fresh { consistency, min_revision }: Fresh,
-    ) -> Result<Page<()>, Status> {
-        let question = LockValidateRequest { name: lock.into(), token, consistency, min_revision };
-        let response =
-            self.ask(question, |channel, request| async move { LockClient::new(channel).validate(request).await });
-        let response = response.await?;
-        Ok(Page::new(response.header, vec![((), looks::owner(response.owner, response.current_token))], false))
-    }
-
-    /// Lists the ids of sessions.
-    async fn sessions(
-        self,
-        after: u64,
-        limit: usize,
-        Fresh { consistency, min_revision }: Fresh,
-    ) -> Result<Page<u64>, Status> {
-        let question = SessionListRequest { after, limit: limit as u32, consistency, min_revision };
-        let response =
-            self.ask(question, |channel, request| async move { SessionClient::new(channel).list(request).await });
-        let response = response.await?;
-        let sessions = response.sessions.iter();
-        let sessions = sessions.map(|one| (one.session_id, looks::session(one.session_id, one.ttl_ms, one.keys)));
-        Ok(Page::new(response.header, sessions.collect(), response.more))
-    }
-
-    async fn keys(self, session_id: u64, Fresh { consistency, min_revision }: Fresh) -> Result<Page<()>, Status> {
-        let question = SessionDescribeRequest { session_id, consistency, min_revision };
-        let response =
-            self.ask(question, |channel, request| async move { SessionClient::new(channel).describe(request).await });
-        let response = response.await?;
-        Ok(Page::new(response.header, response.keys.iter().map(|key| ((), text(key))).collect(), false))
-    }
+async fn ask(caller: GrpcCaller, look: Look, read: Read) -> Result<Page, Status> {
+    let (consistency, min_revision) = match read {
+        Read::Linearizable => (Consistency::Linearizable.into(), 0),
+        Read::Stale { min_revision } => (Consistency::Stale.into(), min_revision),
+    };
+    Ok(match look {
+        Look::Locks { prefix, after, limit } => {
+            let (start, after) = (prefix.clone().into(), after.into());
+            let question = LockListRequest { prefix: start, after, limit: limit as u32, consistency, min_revision };
+            let list = caller.ask(question).await?;
+            let owner = |lock: &LockSummary| lock.owner.as_ref().map_or(0, |owner| owner.token);
+            let line = |lock: &LockSummary| looks::lock(&text(&lock.name), owner(lock), lock.owners, lock.waiting);
+            let last = list.locks.last().map(|lock| (text(&lock.name), owner(lock)));
+            let last = last.map(|(after, token)| {
+                (Look::Owner { lock: after.clone(), token }, Look::Locks { prefix, after, limit })
+            });
+            Page { header: list.header, lines: list.locks.iter().map(line).collect(), more: list.more, last }
+        }
+        Look::Sessions { after, limit } => {
+            let list = caller.ask(SessionListRequest { after, limit: limit as u32, consistency, min_revision }).await?;
+            let lines = list.sessions.iter().map(|one| looks::session(one.session_id, one.ttl_ms, one.keys)).collect();
+            let last = list.sessions.last().map(|one| one.session_id);
+            let last = last.map(|session| (Look::Keys { session }, Look::Sessions { after: session, limit }));
+            Page { header: list.header, lines, more: list.more, last }
+        }
+        Look::Owner { lock, token } => {
+            let found = caller.ask(LockValidateRequest { name: lock.into(), token, consistency, min_revision }).await?;
+            Page {
+                header: found.header,
+                lines: vec![looks::owner(found.owner, found.current_token)],
+                ..Page::default()
+            }
+        }
+        Look::Keys { session } => {
+            let found = caller.ask(SessionDescribeRequest { session_id: session, consistency, min_revision }).await?;
+            Page { header: found.header, lines: found.keys.iter().map(|key| text(key)).collect(), ..Page::default() }
+        }
+    })
 }

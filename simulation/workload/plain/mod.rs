@@ -7,7 +7,6 @@ mod holds;
 mod leaders;
 mod lease;
 mod looks;
-mod own;
 mod predecessor;
 mod queues;
 mod resends;

@@ -5,7 +5,6 @@ use futures::{StreamExt as _, stream};
 use ringfence_etcd_proto::{
     etcdserverpb::{
         RangeRequest, WatchCreateRequest, WatchRequest,
-        kv_client::KvClient,
         range_request::{SortOrder, SortTarget},
         watch_client::WatchClient,
         watch_request::RequestUnion,
@@ -34,9 +33,7 @@ impl GrpcCaller {
     pub(super) async fn outlast_predecessors(self, name: &str, created: i64) -> Result<(), Status> {
         loop {
             let question = RangeRequest { max_create_revision: created - 1, ..end_of_queue(name, SortOrder::Descend) };
-            let found =
-                self.ask(question, |channel, request| async move { KvClient::new(channel).range(request).await });
-            let found = found.await?;
+            let found = self.ask(question).await?;
             let Some(predecessor) = found.kvs.into_iter().next() else { return Ok(()) };
             let start_revision = found.header.unwrap_or_default().revision;
             self.deletion(WatchCreateRequest { key: predecessor.key, start_revision, ..WatchCreateRequest::default() })

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_etcd_proto::{
     etcdserverpb::{
-        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, kv_client::KvClient,
-        range_request::SortOrder, request_op::Request, response_op::Response,
+        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, range_request::SortOrder,
+        request_op::Request, response_op::Response,
     },
-    mvccpb::KeyValue,
-    v3electionpb::{CampaignRequest, LeaderKey, ResignRequest, election_client::ElectionClient},
-    v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
+    v3electionpb::{CampaignRequest, LeaderKey, ResignRequest},
+    v3lockpb::{LockRequest, UnlockRequest},
 };
+use ringfence_proto::v1;
 use tonic::{Code, Status};
 
 use super::{
@@ -41,6 +41,11 @@ enum Way {
     TryAcquire,
     Campaign,
 }
+
+/// The suffix and the value of claims by our own API. A suffix distinguishes claims that one
+/// session makes on the same name.
+const SUFFIX: Bytes = Bytes::from_static(b"plain");
+const VALUE: Bytes = Bytes::from_static(b"by plain calls");
 
 const WAYS: [Way; 7] = [
     Way::LockService,
@@ -120,9 +125,8 @@ impl Worker {
 }
 
 pub(super) async fn grant(worker: &mut Worker) -> Option<Lease> {
-    let longest = worker.common.weights.ttl_ms_max;
-    let seconds = worker.time(TTL_MS_MIN, longest).as_secs() + 2;
-    let open = worker.recorder().call(worker.me(), Action::OpenSession { ttl_ms: seconds * 1000 });
+    let seconds = worker.time(TTL_MS_MIN, worker.common.weights.ttl_ms_max).as_secs() + 2;
+    let open = worker.begin(Action::OpenSession { ttl_ms: seconds * 1000 });
     let lease = Lease::grant(worker, seconds).await.ok()?;
     open.end(Ended::Ok(Answer::Session { id: lease.id }));
     Some(lease)
@@ -130,11 +134,10 @@ pub(super) async fn grant(worker: &mut Worker) -> Option<Lease> {
 
 /// Ends the lease, or lets it run out.
 pub(super) async fn revoke(worker: &mut Worker, lease: Lease) {
-    let abandoned = worker.common.weights.abandoned;
-    if worker.chance(abandoned) {
+    if worker.chance(worker.common.weights.abandoned) {
         return;
     }
-    let open = worker.recorder().call(worker.me(), Action::CloseSession { session: lease.id });
+    let open = worker.begin(Action::CloseSession { session: lease.id });
     let api = Api::any(worker);
     if lease.revoke(api, worker.new_grpc_caller()).await.is_ok() {
         open.end(Ended::Ok(Answer::Done));
@@ -175,14 +178,8 @@ async fn take(
     name: String,
     patience: Duration,
 ) -> Result<Option<Place>, Status> {
-    let action = Action::Acquire {
-        lock: name.clone(),
-        mode: Mode::Exclusive,
-        session: lease.id,
-        suffix: String::new(),
-        only_if_free: way == Way::TryAcquire,
-    };
-    let open = worker.recorder().call(worker.me(), action);
+    let action = Action::claim(&name, Mode::Exclusive, lease.id, way == Way::TryAcquire);
+    let open = worker.begin(action);
     let caller = GrpcCaller { patience, ..worker.new_grpc_caller() };
     let place = Place { key: format!("{name}/{:x}", lease.id), name, token: 0 };
     let waited = worker.stop().or(wait(worker, caller, way, place, lease)).await;
@@ -201,34 +198,40 @@ async fn take(
 
 /// Waits until the claim owns its lock or election.
 async fn wait(worker: &Worker, caller: GrpcCaller, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
-    let (name, session, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
-    let awaited = Awaited::Grant { lock: place.name.clone(), session };
+    let (name, session_id, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
+    let awaited = Awaited::Grant { lock: place.name.clone(), session: session_id };
     let is_notified = !matches!(way, Way::Transactions | Way::Predecessor);
     let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(caller.server), awaited));
+    let (suffix, value, mode) = (SUFFIX, VALUE, v1::LockMode::Exclusive.into());
+    // The server's timeout is a little shorter than the caller's, so that either can expire first.
+    let wait_ms = (caller.patience.as_millis() as u64 * 9 / 10).max(1);
     let token = match way {
-        Way::Acquire => caller.acquire(name, session).await?.cast_signed(),
-        Way::TryAcquire => caller.try_acquire(name, session).await?.cast_signed(),
-        Way::Campaign => caller.campaign(name, session).await?.cast_signed(),
+        Way::Acquire => {
+            let question =
+                v1::LockAcquireRequest { name, session_id, suffix, mode, value, wait_ms, ..Default::default() };
+            token(caller.ask(question).await?.claim)?
+        }
+        Way::TryAcquire => {
+            let question = v1::LockTryAcquireRequest { name, session_id, suffix, mode, value, ..Default::default() };
+            token(caller.ask(question).await?.claim)?
+        }
+        Way::Campaign => {
+            let question = v1::ElectionCampaignRequest { name, session_id, suffix, value, wait_ms, attempt: 0 };
+            token(caller.ask(question).await?.claim)?
+        }
         Way::LockService => {
-            let question = LockRequest { name, lease };
-            let locked = caller
-                .ask(question, |channel, request| async move { LockClient::new(channel).lock(request).await })
-                .await?;
+            let locked = caller.ask(LockRequest { name, lease }).await?;
             drop(waiting);
             caller.creation(locked.key).await?
         }
         Way::ElectionService => {
-            let question = CampaignRequest { name, lease, value: "etcd".into() };
-            let won = caller
-                .ask(question, |channel, request| async move { ElectionClient::new(channel).campaign(request).await })
-                .await?;
-            won.leader.unwrap_or_default().rev
+            caller.ask(CampaignRequest { name, lease, value: "etcd".into() }).await?.leader.unwrap_or_default().rev
         }
         Way::Transactions => {
             let created = caller.create(&place.key, lease).await?;
             let first = || end_of_queue(&place.name, SortOrder::Ascend);
             let until = tokio::time::Instant::now() + caller.patience;
-            while caller.range(first()).await?.is_none_or(|first| first.key != place.key) {
+            while caller.ask(first()).await?.kvs.first().is_none_or(|first| first.key != place.key) {
                 if tokio::time::Instant::now() > until {
                     return Err(Status::deadline_exceeded("somebody else has the lock"));
                 }
@@ -246,18 +249,15 @@ async fn wait(worker: &Worker, caller: GrpcCaller, way: Way, place: Place, lease
     Ok(Place { token: token.unsigned_abs(), ..place })
 }
 
+fn token(claim: Option<v1::Claim>) -> Result<i64, Status> {
+    claim.map(|claim| claim.token.cast_signed()).ok_or_else(|| Status::internal("an answer without a claim"))
+}
+
 impl GrpcCaller {
     /// Reads the revision in which a claim was created.
     pub(super) async fn creation(self, key: Bytes) -> Result<i64, Status> {
-        let found = self.range(RangeRequest { key, ..RangeRequest::default() }).await?;
-        Ok(found.ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision)
-    }
-
-    /// Reads a range, and returns its first key.
-    async fn range(self, question: RangeRequest) -> Result<Option<KeyValue>, Status> {
-        let found =
-            self.ask(question, |channel, request| async move { KvClient::new(channel).range(request).await }).await?;
-        Ok(found.kvs.into_iter().next())
+        let found = self.ask(RangeRequest { key, ..RangeRequest::default() }).await?;
+        Ok(found.kvs.first().ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision)
     }
 
     /// Creates a key unless it exists, and returns its creation revision.
@@ -270,8 +270,7 @@ impl GrpcCaller {
             success: vec![RequestOp { request: Some(Request::RequestPut(put)) }],
             failure: vec![RequestOp { request: Some(Request::RequestRange(own)) }],
         };
-        let done =
-            self.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await }).await?;
+        let done = self.ask(question).await?;
         match done.responses.into_iter().next().and_then(|done| done.response) {
             Some(Response::ResponseRange(found)) => {
                 found.kvs.first().map(|own| own.create_revision).ok_or_else(|| Status::not_found("nothing was found"))
@@ -283,51 +282,27 @@ impl GrpcCaller {
 
 /// Releases a claim. Returns false if the claim may still exist.
 async fn give_back(worker: &mut Worker, caller: GrpcCaller, way: Way, place: &Place, lease: &Lease) -> bool {
-    let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
-    let open = worker.recorder().call(worker.me(), action);
-    let (key, name) = (place.key.clone().into(), place.name.clone().into());
+    let (key, name, session_id, token) = (place.key.clone().into(), place.name.clone().into(), lease.id, place.token);
+    let open = worker.begin(Action::Release { lock: place.name.clone(), session: session_id, token });
     let by_service = worker.chance(0.5);
-    let released = |done: Result<(), Status>| match done {
-        Ok(()) => Some(Ended::Ok(Answer::Done)),
-        Err(status) if status.code() == Code::FailedPrecondition => Some(Ended::Refused(claims::NOT_HELD.to_owned())),
-        Err(_) => None,
+    let by_own_api = |done: Result<(), Status>| match done {
+        Err(status) if status.code() == Code::FailedPrecondition => Ok(false),
+        done => done.map(|()| true),
     };
-    match way {
-        Way::Acquire | Way::TryAcquire | Way::Campaign => {
-            let done = match way {
-                Way::Campaign => caller.resign(name, lease.id, place.token).await,
-                _ => caller.release(name, lease.id, by_service.then_some(place.token)).await,
-            };
-            let Some(ended) = released(done) else { return false };
-            open.end(ended);
-            true
+    let was_held = match way {
+        Way::Campaign => by_own_api(caller.ask(v1::ElectionResignRequest { name, session_id, token }).await.map(drop)),
+        Way::Acquire | Way::TryAcquire => {
+            let (token, suffix) = if by_service { (token, Bytes::new()) } else { (0, SUFFIX) };
+            by_own_api(caller.ask(v1::LockReleaseRequest { name, session_id, token, suffix }).await.map(drop))
         }
         // These calls don't report whether the claim existed.
-        Way::LockService if by_service => {
-            let question = UnlockRequest { key };
-            caller
-                .ask(question, |channel, request| async move { LockClient::new(channel).unlock(request).await })
-                .await
-                .is_ok()
-        }
+        Way::LockService if by_service => return caller.ask(UnlockRequest { key }).await.is_ok(),
         Way::ElectionService if by_service => {
-            let question = ResignRequest { leader: Some(place.leader_key(lease)) };
-            caller
-                .ask(question, |channel, request| async move { ElectionClient::new(channel).resign(request).await })
-                .await
-                .is_ok()
+            return caller.ask(ResignRequest { leader: Some(place.leader_key(lease)) }).await.is_ok();
         }
-        _ => {
-            let question = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-            let deleted = caller
-                .ask(question, |channel, request| async move { KvClient::new(channel).delete_range(request).await })
-                .await;
-            match &deleted {
-                Ok(deleted) if deleted.deleted == 1 => open.end(Ended::Ok(Answer::Done)),
-                Ok(_) => open.end(Ended::Refused(claims::NOT_HELD.to_owned())),
-                Err(_) => {}
-            }
-            deleted.is_ok()
-        }
-    }
+        _ => caller.ask(DeleteRangeRequest { key, ..Default::default() }).await.map(|done| done.deleted == 1),
+    };
+    let Ok(was_held) = was_held else { return false };
+    open.end(if was_held { Ended::Ok(Answer::Done) } else { Ended::Refused(claims::NOT_HELD.to_owned()) });
+    true
 }

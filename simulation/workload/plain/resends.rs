@@ -6,10 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join, join_all};
 use ringfence_etcd_proto::{v3electionpb, v3lockpb};
-use ringfence_proto::{
-    claims::priority_suffix,
-    v1::{self, election_client::ElectionClient, lock_client::LockClient},
-};
+use ringfence_proto::{claims::priority_suffix, v1};
 use tokio::time::sleep;
 use tonic::Status;
 
@@ -87,19 +84,20 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) {
 async fn take_and_hold(worker: &mut Worker, request: Resent, lease: &Lease) {
     let locks = if request.method == Method::AcquireAll { &LOCKS[..] } else { &LOCKS[..1] };
     let (mode, session) = (Mode::Exclusive, lease.id);
-    let calls = Vec::from_iter(locks.iter().map(|lock| {
-        let action =
-            Action::Acquire { lock: (*lock).to_owned(), mode, session, suffix: String::new(), only_if_free: false };
-        worker.recorder().call(worker.me(), action)
-    }));
+    let calls = Vec::from_iter(locks.iter().map(|lock| worker.begin(Action::acquire(lock, mode, session))));
     sleep(worker.time(1.0, 50.0)).await;
     for retry in 1..=RETRIES {
         let Ok(tokens) = request.send(worker.new_grpc_caller(), LATE_COPIES + retry).await else { continue };
         for (call, token) in calls.into_iter().zip(&tokens) {
             call.end(Ended::Ok(Answer::Token { token: *token }));
         }
-        for _ in 0..=worker.below(10) {
-            sleep(Duration::from_millis(150)).await;
+        for again in 1..=1 + worker.below(10) as u64 {
+            // A retry that has crossed the answer gives up before its own answer.
+            let caller = GrpcCaller { patience: worker.time(2.0, 30.0), ..worker.new_grpc_caller() };
+            if worker.chance(0.5) {
+                drop(request.send(caller, LATE_COPIES + RETRIES + again).await);
+            }
+            sleep(Duration::from_millis(100)).await;
             for (lock, token) in locks.iter().zip(&tokens) {
                 worker.recorder().belief(worker.me(), lock, mode, *token, || lease.is_valid());
             }
@@ -119,34 +117,26 @@ impl Resent {
         };
         let claims = match self.method {
             Method::EtcdLock => {
-                let call =
-                    |channel, request| async { v3lockpb::lock_client::LockClient::new(channel).lock(request).await };
-                let key = caller.ask(v3lockpb::LockRequest { name, lease }, call).await?.key;
+                let key = caller.ask(v3lockpb::LockRequest { name, lease }).await?.key;
                 return Ok(vec![caller.creation(key).await?.unsigned_abs()]);
             }
             Method::EtcdCampaign => {
-                let call = |channel, request| async {
-                    v3electionpb::election_client::ElectionClient::new(channel).campaign(request).await
-                };
-                let won = caller.ask(v3electionpb::CampaignRequest { name, lease, value: Bytes::new() }, call).await?;
+                let won = caller.ask(v3electionpb::CampaignRequest { name, lease, value: Bytes::new() }).await?;
                 return Ok(vec![won.leader.unwrap_or_default().rev.unsigned_abs()]);
             }
             Method::Acquire => {
                 let question = v1::LockAcquireRequest { name, session_id, attempt, ..Default::default() };
-                let call = |channel, request| async { LockClient::new(channel).acquire(request).await };
-                Vec::from_iter(caller.ask(question, call).await?.claim)
+                Vec::from_iter(caller.ask(question).await?.claim)
             }
             Method::AcquireAll => {
                 let locks = LOCKS.map(|name| v1::LockSetMember { name: name.into(), ..Default::default() }).into();
                 let question = v1::LockAcquireAllRequest { locks, session_id, attempt, ..Default::default() };
-                let call = |channel, request| async { LockClient::new(channel).acquire_all(request).await };
-                caller.ask(question, call).await?.claims
+                caller.ask(question).await?.claims
             }
             Method::Campaign { priority } => {
                 let suffix = priority_suffix(priority).into();
                 let question = v1::ElectionCampaignRequest { name, session_id, suffix, attempt, ..Default::default() };
-                let call = |channel, request| async { ElectionClient::new(channel).campaign(request).await };
-                Vec::from_iter(caller.ask(question, call).await?.claim)
+                Vec::from_iter(caller.ask(question).await?.claim)
             }
         };
         Ok(claims.iter().map(|claim| claim.token).collect())

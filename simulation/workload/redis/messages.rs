@@ -14,7 +14,7 @@ use crate::{
 
 pub(in crate::workload) async fn publisher(worker: Worker) {
     let mut client = Client::new(worker, CHANNEL.to_owned());
-    while client.pause(1_000.0).await {
+    while client.pause(500.0).await {
         let message = client.worker.value();
         client.call(Command::Publish { message }).await;
     }

@@ -117,7 +117,6 @@ impl Socket {
         }
     }
 
-    /// Subscribes to the channel.
     pub async fn subscribe(&mut self) -> Option<()> {
         matches!(self.ask(&request(&["SUBSCRIBE", CHANNEL])).await?, Reply::Array(_)).then_some(())
     }

@@ -243,9 +243,9 @@ impl Client<'_> {
         if self.unanswered.iter().any(|(.., request)| matches!(request, Request::Write(_))) {
             hit(marks::UNANSWERED);
         }
-        self.session.former = worker.chance(0.5).then_some(self.socket.stream);
-        if worker.chance(0.1) {
-            worker.stop().sleep(worker.time(TIMEOUT_MS as f64, 2.0 * TIMEOUT_MS as f64)).await;
+        self.session.former = worker.chance(0.4).then_some(self.socket.stream);
+        if worker.chance(0.3) {
+            worker.stop().sleep(worker.time(TIMEOUT_MS as f64 / 2.0, 2.0 * TIMEOUT_MS as f64)).await;
         }
     }
 

@@ -31,7 +31,7 @@ async fn bursts(worker: &mut Worker, client: &mut Client<'_>) -> Option<()> {
             false => (0..=worker.below(8)).map(|_| request(worker)).collect(),
         };
         client.send(requests).await?;
-        if worker.stopped() || worker.chance(0.06) {
+        if worker.stopped() || worker.chance(0.1) {
             return Some(());
         }
         if worker.chance(0.3) {

@@ -3,7 +3,7 @@
 use crate::Text;
 
 /// Writes the process metrics to a [collector without a name prefix](Text::of_full_names). They are
-/// only available on Linux.
+/// only available on Linux, outside the simulation.
 pub fn write(text: &mut Text) {
     for (name, kind, help, value) in figures().into_iter().flatten() {
         text.single(name, kind, help, value);
@@ -13,12 +13,12 @@ pub fn write(text: &mut Text) {
 /// A metric's name, type, help text and value.
 type Figure = (&'static str, &'static str, &'static str, f64);
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), madsim))]
 fn figures() -> Option<Vec<Figure>> {
     None
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(madsim)))]
 fn figures() -> Option<Vec<Figure>> {
     use procfs::process::{LimitValue, Process};
 
@@ -49,7 +49,7 @@ fn figures() -> Option<Vec<Figure>> {
     Some(figures)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, target_os = "linux", not(madsim)))]
 mod tests {
     use super::*;
 

@@ -287,6 +287,16 @@ bank! {
     StartBeforeRelease = "start-before-release",
     /// The simulation expects a server to keep running on a disk that fails.
     FailingDiskNotExcused = "failing-disk-not-excused",
+    /// The client allows nothing for the drift of clocks.
+    NoDriftAllowance = "no-drift-allowance",
+    /// The leader's clock counts a pause of its process.
+    PauseCounted = "pause-counted",
+    /// A resent opening of a session is acknowledged without renewing the session.
+    OpeningNotRenewed = "opening-not-renewed",
+    /// A higher attempt's withdrawal dismisses a lower attempt of a granted claim.
+    GrantedAttemptDismissed = "granted-attempt-dismissed",
+    /// A follower's stale read misses a write that the follower has acknowledged.
+    OwnWriteMissed = "own-write-missed",
 }
 
 thread_local! {

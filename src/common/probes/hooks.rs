@@ -146,6 +146,13 @@ pub trait World {
     /// Reports that a client received the acknowledgement of a session's renewal. The client sent
     /// the renewal at `sent_ns`, in nanoseconds of true time.
     fn renewed(&self, session: u64, ttl: Duration, sent_ns: u64);
+    /// Reports for how long after `sent_ns` the client now trusts that lease, by its own clock.
+    fn trusted(&self, session: u64, ttl: Duration, sent_ns: u64, length: Duration);
+    /// Reports that the current server proposes an entry with this timestamp, as the leader of this
+    /// Raft term.
+    fn stamped(&self, term: u64, clock_ms: u64);
+    /// Reports that the current server has confirmed a read index, which took this long.
+    fn confirmed(&self, index: u64, took: Duration);
     /// Reports that the current server is about to grant its vote in this Raft term.
     fn voted(&self, term: u64, candidate: u64);
     /// Reports that the current server received a request message for the gRPC method with this
@@ -219,6 +226,21 @@ pub fn drifted(time: Duration) -> Duration {
 /// See [`World::renewed`].
 pub fn renewed(session: u64, ttl: Duration, sent_ns: u64) {
     ask(|world| world.renewed(session, ttl, sent_ns));
+}
+
+/// See [`World::trusted`].
+pub fn trusted(session: u64, ttl: Duration, sent_ns: u64, length: Duration) {
+    ask(|world| world.trusted(session, ttl, sent_ns, length));
+}
+
+/// See [`World::stamped`].
+pub fn stamped(term: u64, clock_ms: u64) {
+    ask(|world| world.stamped(term, clock_ms));
+}
+
+/// See [`World::confirmed`].
+pub fn confirmed(index: u64, took: Duration) {
+    ask(|world| world.confirmed(index, took));
 }
 
 /// See [`World::voted`].

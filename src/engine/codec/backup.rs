@@ -76,6 +76,6 @@ pub(crate) fn check(header: &BackupHeader, state: &State) -> io::Result<()> {
     Ok(())
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 #[path = "backup_tests.rs"]
 mod tests;

@@ -34,7 +34,6 @@ impl Alarms {
         self.insert(member, alarm, Some(Instant::now() + lasts));
     }
 
-    /// Ends an alarm, if it is raised.
     pub fn clear(&self, kind: AlarmKind, member: u64) {
         if self.raised.lock().remove(&(kind, member)).is_some() {
             tracing::info!(alarm = kind.name(), "the alarm has ended");

@@ -12,31 +12,23 @@ pub use ringfence_codec::{
     DecodeError, decode, entry_from, entry_to, request_from, request_to, result_from, result_to,
 };
 
-/// Encodes a log id.
 pub fn log_id_to(id: &LogId) -> pb::LogId {
     pb::LogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-/// Decodes a log id.
 pub fn log_id_from(message: &pb::LogId) -> LogId {
     LogId { leader_id: LeaderId { term: message.term, node_id: message.node }, index: message.index }
 }
 
-/// Encodes a vote.
 pub fn vote_to(vote: &Vote) -> pb::Vote {
     pb::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
-/// Decodes a vote.
-///
-/// # Errors
-/// If the message is missing.
 pub fn vote_from(message: Option<&pb::Vote>) -> Result<Vote, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("vote"))?;
     Ok(Vote { leader_id: LeaderId { term: message.term, node_id: message.node }, committed: message.committed })
 }
 
-/// Encodes the membership.
 pub fn membership_to(membership: &Membership) -> pb::Membership {
     let voters = |config: &BTreeSet<u64>| pb::Voters { ids: config.iter().copied().collect() };
     let member = |(id, addresses): (&u64, &Addresses)| pb::Member {
@@ -71,7 +63,6 @@ pub fn membership_from(message: pb::Membership) -> Result<Membership, DecodeErro
     Membership::new(configs, members).map_err(|_| DecodeError::Missing("a voter among the members"))
 }
 
-/// Encodes a membership with its log id.
 pub fn stored_membership_to(membership: &StoredMembership) -> pb::StoredMembership {
     pb::StoredMembership {
         log_id: membership.log_id().as_ref().map(log_id_to),
@@ -79,16 +70,11 @@ pub fn stored_membership_to(membership: &StoredMembership) -> pb::StoredMembersh
     }
 }
 
-/// Decodes a membership with its log id.
-///
-/// # Errors
-/// If the membership is missing or invalid.
 pub fn stored_membership_from(message: pb::StoredMembership) -> Result<StoredMembership, DecodeError> {
     let membership = membership_from(message.membership.ok_or(DecodeError::Missing("membership"))?)?;
     Ok(StoredMembership::new(message.log_id.as_ref().map(log_id_from), membership))
 }
 
-/// Encodes a log entry.
 pub fn record_to(entry: &LogEntry) -> pb::LogRecord {
     let payload = match &entry.payload {
         EntryPayload::Blank => pb::log_record::Payload::Blank(pb::Blank {}),
@@ -98,10 +84,6 @@ pub fn record_to(entry: &LogEntry) -> pb::LogRecord {
     pb::LogRecord { log_id: Some(log_id_to(&entry.log_id)), payload: Some(payload) }
 }
 
-/// Decodes a log entry.
-///
-/// # Errors
-/// If the log id or the payload is missing or invalid.
 pub fn record_from(message: pb::LogRecord) -> Result<LogEntry, DecodeError> {
     let log_id = log_id_from(&message.log_id.ok_or(DecodeError::Missing("log id"))?);
     let payload = match message.payload.ok_or(DecodeError::Missing("payload"))? {

@@ -13,118 +13,56 @@ pub const REMEDY: &str = "This member may have lost writes that it acknowledged,
 /// The reason why a node can't start. The error's message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The settings are inconsistent.
     #[error("the settings of the node are not usable: {0}")]
     Settings(String),
-    /// The peer port's TLS files can't be used.
     #[cfg(not(madsim))]
     #[error("can't set up TLS on the peer port: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
-    /// The data directory can't be created, read or written.
     #[error("{path}: {error}; check that the directory exists and that this user may write to it", path = .path.display())]
-    Io {
-        /// The path that the node tried to open.
-        path: PathBuf,
-        /// The operating system's error.
-        error: std::io::Error,
-    },
-    /// Another process has the data directory open.
+    Io { path: PathBuf, error: std::io::Error },
     #[error("{path} is in use by another process; stop it, or name another data directory", path = .path.display())]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// The data directory belongs to another cluster.
+    InUse { path: PathBuf },
     #[error(
         "{path} holds the data of another cluster (id {found:016x}, and this node is configured for {expected:016x}); name \
          this cluster's data directory, or correct the cluster's name in the configuration", path = .path.display()
     )]
-    OtherCluster {
-        /// The directory.
-        path: PathBuf,
-        /// The cluster id in the data directory.
-        found: u64,
-        /// The cluster id in the settings.
-        expected: u64,
-    },
-    /// The data directory belongs to another node.
+    OtherCluster { path: PathBuf, found: u64, expected: u64 },
     #[error(
         "{path} holds the data of node {found}, and this node is configured as {expected}; name this node's data \
          directory, or correct the node's id in the configuration", path = .path.display()
     )]
-    OtherNode {
-        /// The directory.
-        path: PathBuf,
-        /// The node id in the data directory.
-        found: u64,
-        /// The node id in the settings.
-        expected: u64,
-    },
-    /// The data were written by a newer version.
+    OtherNode { path: PathBuf, found: u64, expected: u64 },
     #[error(
         "{path} has format {found}, and this version reads up to {newest}; run the newer version",
         path = .path.display()
     )]
-    NewerFormat {
-        /// The directory.
-        path: PathBuf,
-        /// The data's format.
-        found: u32,
-        /// The newest format that this version reads.
-        newest: u32,
-    },
-    /// The data directory is unused, and a member's files lie below or above it.
+    NewerFormat { path: PathBuf, found: u32, newest: u32 },
     #[error(
         "{path} holds no data, but {found} holds a member's files; correct data_dir, or move the files so that log and \
          snapshots are directly in {path}. To start empty, move them elsewhere", path = .path.display(), found = .found.display()
     )]
-    Misplaced {
-        /// The directory.
-        path: PathBuf,
-        /// The place of the files.
-        found: PathBuf,
-    },
-    /// A founder's data directory is unused, but holds an unknown file.
+    Misplaced { path: PathBuf, found: PathBuf },
     #[error(
         "{path} holds no member's data, but is not empty: it has {found}, and only an empty directory founds a cluster; \
          correct data_dir, or move that file elsewhere. To use a backup or a snapshot from etcd, run `ringfenced restore`",
         path = .path.display(), found = .found.display()
     )]
-    NotEmpty {
-        /// The directory.
-        path: PathBuf,
-        /// The file.
-        found: PathBuf,
-    },
-    /// A restore was interrupted.
+    NotEmpty { path: PathBuf, found: PathBuf },
     #[error("a restore into {path} was cut off; empty the directory, and restore the backup again", path = .path.display())]
-    HalfRestored {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// The data on disk is corrupt or inconsistent.
+    HalfRestored { path: PathBuf },
     #[error("{place}: {what}. {REMEDY}")]
     Damaged {
         /// The location of the damage: either a file, or a database tree and a log index.
         place: String,
-        /// A description of the damage.
         what: String,
     },
-    /// The peer port can't be opened.
     #[error("the peer port {address} can't be opened: {error}; another process may have it")]
-    Listen {
-        /// The address.
-        address: std::net::SocketAddr,
-        /// The operating system's error.
-        error: std::io::Error,
-    },
-    /// Raft refuses to start.
+    Listen { address: std::net::SocketAddr, error: std::io::Error },
     #[error("raft can't start: {0}")]
     Raft(String),
 }
 
 impl StartError {
-    /// Whether the start failed because the disk is full.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { error, .. } if is_full(error))
     }
@@ -136,7 +74,6 @@ pub enum BootstrapError {
     /// The list of initial members is empty, repeats an id, or lacks this node.
     #[error("the list of initial members is not usable: {0}")]
     Members(String),
-    /// The node is stopping or has failed.
     #[error("the node has stopped")]
     Stopped,
 }

@@ -8,7 +8,6 @@ use tokio::sync::Notify;
 /// A node's fatal error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// The message for the operator.
     pub message: String,
     /// Whether the cause is a full disk. If so, the disk still holds all acknowledged data, and the
     /// node can restart once space is free.
@@ -28,17 +27,12 @@ impl Failure {
         self.end(Ending { message, full: false });
     }
 
-    /// Records a fatal error like [`Failure::set`], and marks it as caused by a full disk.
-    pub fn set_full(&self, message: String) {
-        self.end(Ending { message, full: true });
-    }
-
     /// Records an I/O error like [`Failure::set`]. `what` describes the operation that failed.
     pub fn set_by_disk(&self, what: &str, error: &io::Error) {
         self.end(Ending { message: format!("{what}: {error}"), full: is_full(error) });
     }
 
-    fn end(&self, ending: Ending) {
+    pub fn end(&self, ending: Ending) {
         if self.ending.set(ending).is_ok() {
             if let Some(Ending { message, .. }) = self.ending.get() {
                 tracing::error!(%message, "the node must stop");

@@ -1,9 +1,9 @@
 //! The handle of a running Raft instance. The handle's type refers to the state machine, which
 //! imports [`crate::types`], so defining the handle there would create an import cycle.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use openraft::ServerState;
+use openraft::{ServerState, metrics::RaftDataMetrics};
 use openraft_rt::WatchReceiver;
 
 use crate::{
@@ -29,4 +29,9 @@ pub fn leading_term(raft: &Raft) -> Option<u64> {
     let metrics = raft.server_metrics();
     let metrics = metrics.borrow_watched();
     (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+}
+
+/// Each member's last acknowledged index. Empty unless this member leads.
+pub fn matched(data: &RaftDataMetrics<TypeConfig>) -> BTreeMap<u64, u64> {
+    data.replication.iter().flatten().map(|(member, last)| (*member, last.map_or(0, |last| last.index))).collect()
 }

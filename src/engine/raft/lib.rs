@@ -17,7 +17,8 @@
 //! | `runtime` | Gives openraft its tasks, timers and channels, also in the simulation |
 //!
 //! All rooms share the files beside this one. [`types`] chooses the types for openraft's generics,
-//! and [`codec`] defines the formats on disk and on the wire.
+//! and [`codec`] defines the formats on disk and on the wire. A `simulated.rs` stands in for the
+//! file beside it that needs sockets or a thread; the simulation builds all other code as it ships.
 
 mod admin;
 mod alarms;
@@ -50,26 +51,15 @@ pub use storage::growth::Scaling;
 pub use storage::log_store::LogStore;
 pub use storage::snapshots::Snapshots;
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests;
 
 // An alias that keeps this module's earlier public name working.
-#[cfg(not(madsim))]
 #[doc(hidden)]
 pub use fuzzing as inlets;
 pub use membership::restored;
-#[cfg(not(madsim))]
 pub use node::reclaim;
-#[cfg(not(madsim))]
-pub use offline::check;
-#[cfg(not(madsim))]
-pub use offline::fuzzing;
+pub use offline::{check, fuzzing, readdress, restore};
 #[cfg(madsim)]
-pub use offline::read_log;
-#[cfg(not(madsim))]
-pub use offline::readdress;
-#[cfg(not(madsim))]
-pub use offline::restore;
-pub use storage::backends as engine;
-pub use storage::disk;
-pub use storage::free_space;
+pub use storage::read_log;
+pub use storage::{backends as engine, disk, free_space};

@@ -15,12 +15,9 @@ type LogId = openraft::LogId<LeaderId>;
 type Membership = openraft::Membership<u64, Addresses>;
 type Payload = openraft::EntryPayload<Proposal, Membership>;
 
-/// An entry of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// The entry's log id.
     pub log_id: LogId,
-    /// The entry's content.
     pub payload: Payload,
 }
 

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use ringfence_codec::{self as codec, DecodeError};
 use ringfence_core::Entry;
 
-/// A member's addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// `host:port` for clients.
@@ -39,9 +38,6 @@ impl Proposal {
     }
 
     /// Decodes bytes from the log or from a member.
-    ///
-    /// # Errors
-    /// If the bytes aren't an entry.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
         Ok(Self { entry: Arc::new(codec::entry_from(&bytes)?), bytes })
     }

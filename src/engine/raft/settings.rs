@@ -26,7 +26,6 @@ pub enum DataPlace {
     Memory(MemoryDisk),
 }
 
-/// The settings that a node starts with.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// The cluster's id, equal on all members and never 0: a hash of the configured name. The node
@@ -38,7 +37,6 @@ pub struct NodeSettings {
     pub client_address: String,
     /// `host:port` that this node advertises to other members.
     pub peer_address: String,
-    /// Where the peer service listens.
     pub peer_listen: SocketAddr,
     /// The files for mutual TLS between members; `None` disables TLS. Ignored in simulation.
     pub peer_tls: Option<TlsFiles>,
@@ -50,7 +48,6 @@ pub struct NodeSettings {
     /// How long a cluster's only founder waits before founding, in case an existing cluster calls
     /// it.
     pub listens_before_founding: Duration,
-    /// Where the log and the snapshots are stored.
     pub data: DataPlace,
     /// The interval between an idle leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
@@ -90,12 +87,7 @@ impl NodeSettings {
         Duration::from_millis(self.election_timeout_ms_max)
     }
 
-    /// Creates settings with these defaults:
-    ///
-    /// - a heartbeat every 100 ms, and an election timeout of 300 to 500 ms,
-    /// - a snapshot every 100 000 entries or 64 MiB, with 10 000 entries kept before it,
-    /// - a disk reserve of 64 MiB,
-    /// - timeouts of 5 s for a quorum, and 1 s for handing leadership over.
+    /// Creates settings with the defaults.
     pub fn new(cluster: u64, id: u64, peer_listen: SocketAddr, data: DataPlace) -> Self {
         Self {
             cluster,
@@ -123,10 +115,6 @@ impl NodeSettings {
         }
     }
 
-    /// Builds openraft's configuration.
-    ///
-    /// # Errors
-    /// If the settings contradict each other.
     pub(super) fn openraft(&self) -> Result<Config, StartError> {
         if self.cluster == 0 || self.id == 0 || self.id > i64::MAX as u64 {
             return Err(StartError::Settings("cluster and node ids are positive, and node ids below 2^63".to_owned()));

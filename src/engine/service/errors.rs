@@ -7,7 +7,9 @@ use ringfence_core::Refusal;
 
 use crate::{proposer::WriteError, reader::ReadError};
 
-/// Why a request failed.
+pub(crate) type Result<T, E = ServiceError> = std::result::Result<T, E>;
+
+/// The field `principal` names the caller, and is empty for an anonymous one.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ServiceError {
     /// The state machine refused the request. The service also returns this before proposing, if
@@ -30,12 +32,7 @@ pub enum ServiceError {
         if .principal.is_empty() { "nobody is logged in, and " } else { "" },
         caller(.principal)
     )]
-    Forbidden {
-        /// The caller; empty if anonymous.
-        principal: String,
-        /// The forbidden action and its target, such as a key.
-        what: String,
-    },
+    Forbidden { principal: String, what: String },
     /// The caller's credentials are invalid: a bad token, or a wrong password. Nothing was done.
     #[error("{0}")]
     Unidentified(Cow<'static, str>),
@@ -44,43 +41,21 @@ pub enum ServiceError {
         "{} may have {limit} {what} on this member, and has reached that quota; nothing was done. Try again shortly",
         caller(.principal)
     )]
-    Bounded {
-        /// The caller; empty if anonymous.
-        principal: String,
-        /// The quota.
-        limit: u32,
-        /// The quota's unit, such as `watches`.
-        what: &'static str,
-        /// How long to wait before retrying, in milliseconds.
-        retry_after_ms: u64,
-    },
+    Bounded { principal: String, limit: u32, what: &'static str, retry_after_ms: u64 },
     /// The caller has used up its quota of keys or bytes. Nothing was done.
     #[error(
         "{} may have {limit} {what} in the ranges that its roles can write, and has {actual}; nothing was done. Delete some, or ask an operator to raise {what}_each",
         caller(.principal)
     )]
-    Full {
-        /// The caller; empty if anonymous.
-        principal: String,
-        /// The quota.
-        limit: u64,
-        /// The current usage.
-        actual: u64,
-        /// The quota's unit: `keys` or `bytes`.
-        what: &'static str,
-    },
-    /// The request's wait timeout expired.
+    Full { principal: String, limit: u64, actual: u64, what: &'static str },
     #[error("the lock was not granted within the request's timeout, so its claim is withdrawn")]
     WaitTimeout,
-    /// The claim was removed while it waited.
     #[error("the claim was removed while it waited: it was released, released by force, or its session ended")]
     ClaimLost,
-    /// A bug: the state's reply doesn't match the kind of request.
     #[error("the state machine returned the wrong kind of reply: this is a bug, please report it")]
     UnexpectedReply,
 }
 
-/// The caller's name in a message.
 fn caller(principal: &str) -> &str {
     if principal.is_empty() { "the anonymous user" } else { principal }
 }

@@ -1,50 +1,28 @@
 //! Serves the requests that followers forward to this leader.
 
-#[cfg(not(madsim))]
 use std::sync::Arc;
 
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
 use ringfence_core::{Refusal, Reply, Request};
-#[cfg(not(madsim))]
-use ringfence_proto::peer::Report;
-use ringfence_proto::v1;
+use ringfence_proto::{peer::Report, v1};
 
-#[cfg(not(madsim))]
-use crate::observe::timeline::History;
 use crate::{
     cluster::status::AccountSlot,
+    observe::timeline::History,
     proposer::{Proposer, WriteError, withdrawals::disarm_unsafe_withdrawals},
     reader::{ReadError, Reader},
 };
 
 /// Handles requests from the peer port by passing them to this member's proposer and reader.
 pub struct Forwarded {
-    proposer: Proposer,
-    reader: Reader,
-    account: AccountSlot,
-    #[cfg(not(madsim))]
-    history: Arc<History>,
+    pub proposer: Proposer,
+    pub reader: Reader,
+    /// Provides this member's status when other members ask for it.
+    pub account: AccountSlot,
+    pub history: Arc<History>,
 }
 
 impl Forwarded {
-    /// Creates the handler. `account` provides this member's status when other members ask for it.
-    pub fn new(proposer: Proposer, reader: Reader, account: AccountSlot) -> Self {
-        Self {
-            proposer,
-            reader,
-            account,
-            #[cfg(not(madsim))]
-            history: Arc::default(),
-        }
-    }
-
-    /// Replaces the empty default history by the one that the server records.
-    #[cfg(not(madsim))]
-    #[must_use]
-    pub fn with_history(self, history: Arc<History>) -> Self {
-        Self { history, ..self }
-    }
-
     fn leader(&self) -> Option<u64> {
         self.proposer.consensus().get().and_then(|node| node.leadership().leader)
     }
@@ -58,7 +36,7 @@ impl Forwards for Forwarded {
         traces: Vec<String>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
         disarm_unsafe_withdrawals(&mut requests);
-        self.proposer.propose_forwarded(requests, &traces).await.map_err(|error| match error {
+        self.proposer.propose_here(requests, &traces).await.map_err(|error| match error {
             WriteError::NoLeader | WriteError::Overloaded { .. } | WriteError::StateFull { .. } => {
                 ProposeError::NotLeader { leader: self.leader() }
             }
@@ -79,12 +57,10 @@ impl Forwards for Forwarded {
         self.account.status()
     }
 
-    #[cfg(not(madsim))]
     fn exchange(&self, from: u64, report: Report) -> Report {
         self.history.exchange(from, &report)
     }
 
-    #[cfg(not(madsim))]
     fn handover_began(&self, term: u64) {
         self.history.handover_began(term);
     }

@@ -39,8 +39,9 @@ mod access;
 mod calls;
 mod cluster;
 pub mod errors;
+#[cfg(test)]
+mod fake;
 pub mod forwarded;
-pub mod headers;
 pub mod limits;
 mod locks;
 pub mod member;
@@ -60,37 +61,18 @@ pub use calls::users::Standing;
 pub use calls::write_effect::Underway;
 pub use calls::write_path::InOrder;
 pub use errors::ServiceError;
-pub use headers::{Header, Headers};
 pub use locks::{Claims, HoldCall, HoldState, Until};
-pub use member::{Leaving, Member};
+pub use member::{Header, Leaving, Member};
 pub use proposer::Interest;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 
 // Aliases for the modules' former names, which released programs import.
-pub use access::audit;
-pub use access::authorization;
-#[cfg(not(madsim))]
-pub use access::identity;
-pub use access::issuer;
-pub use access::quotas;
-pub use calls::large;
-pub use calls::service;
-pub use calls::write_effect as underway;
-pub use calls::writes;
-pub use cluster::alarms;
-pub use cluster::levels;
-pub use cluster::members;
-pub use cluster::readiness;
-pub use cluster::status as account;
-pub use limits::history_files as spilling;
-pub use limits::state_bound;
-#[cfg(not(madsim))]
-pub use observe::caller_view as visible;
-pub use observe::hold_times as holding;
-pub use observe::longest_waits;
-#[cfg(not(madsim))]
-pub use observe::timeline as history;
+pub use access::{audit, authorization, identity, issuer, quotas};
+pub use calls::{large, service, write_effect as underway, writes};
+pub use cluster::{alarms, levels, members, readiness, status as account};
+pub use limits::{history_files as spilling, state_bound};
+pub use observe::{caller_view as visible, hold_times as holding, longest_waits, timeline as history};
 pub use proposer::queueing::lock_writes as upkeep;
 pub use telemetry::trace;
 #[doc(hidden)]

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use ringfence_core::{Refusal, Request, levels::LEVEL_NEWEST};
+use ringfence_consensus::Consensus;
+use ringfence_core::{
+    Refusal, Request, Revision,
+    levels::LEVEL_NEWEST,
+    query::{Query, Stats},
+};
 use ringfence_replica::{Replica, Stopping};
 
-#[cfg(not(madsim))]
-use crate::observe::timeline::History;
 use crate::{
     errors::ServiceError,
-    headers::Headers,
+    observe::timeline::History,
     proposer::{Proposer, withdrawals::Withdrawals},
     reader::{QuorumContact, ReadError, Reader},
     watch::Hub,
@@ -17,23 +20,35 @@ use crate::{
 
 /// The components of this member that all callers share.
 pub struct Member {
+    cluster: u64,
+    id: u64,
+    node: Arc<dyn Consensus>,
     pub(crate) proposer: Proposer,
     pub(crate) reader: Reader,
     pub(crate) replica: Arc<Replica>,
     pub(crate) hub: Arc<Hub>,
-    pub(crate) headers: Headers,
     pub(crate) stopping: Stopping,
     pub(crate) withdrawals: Withdrawals,
     contact: QuorumContact,
-    #[cfg(not(madsim))]
     pub(crate) history: Arc<History>,
+}
+
+/// The answering member and the revision of its state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Header {
+    pub cluster: u64,
+    /// The cluster's instance id; 0 until this member has applied the entry that sets the id.
+    pub instance: u64,
+    pub member: u64,
+    /// The answer includes all changes up to this revision.
+    pub revision: Revision,
+    pub term: u64,
 }
 
 /// The reason why a member ends its streams and lock waits. Their clients should continue on
 /// another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Leaving {
-    /// The server was told to stop.
     #[error("this member is stopping")]
     Stopping,
     /// The member can't reach a leader that has a quorum, so it may miss changes.
@@ -48,35 +63,62 @@ impl From<Leaving> for ServiceError {
 }
 
 impl Member {
-    /// Creates a member from its parts. Must be called inside a tokio runtime.
-    pub fn new(proposer: Proposer, reader: Reader, hub: Arc<Hub>, headers: Headers, stopping: Stopping) -> Self {
-        let (replica, contact) = (hub.replica.clone(), QuorumContact::new(reader.clone()));
-        let withdrawals = Withdrawals::start(proposer.clone(), stopping.clone());
-        Self {
-            proposer,
-            reader,
-            replica,
-            hub,
-            headers,
-            stopping,
-            withdrawals,
-            contact,
-            #[cfg(not(madsim))]
-            history: Arc::default(),
-        }
+    /// Creates member `id` of this cluster. Must be called inside a tokio runtime.
+    pub fn new(
+        (cluster, id): (u64, u64),
+        node: Arc<dyn Consensus>,
+        proposer: Proposer,
+        reader: Reader,
+        hub: Arc<Hub>,
+        history: Arc<History>,
+    ) -> Self {
+        let (replica, stopping) = (hub.replica.clone(), proposer.inner.stopping.clone());
+        let (contact, withdrawals) = (QuorumContact::new(reader.clone()), Withdrawals::start(proposer.clone()));
+        Self { cluster, id, node, proposer, reader, replica, hub, stopping, withdrawals, contact, history }
     }
 
-    /// Replaces the empty default history by the one that the server records.
-    #[cfg(not(madsim))]
-    #[must_use]
-    pub fn with_history(self, history: Arc<History>) -> Self {
-        Self { history, ..self }
+    /// Waits until this member takes part in the cluster, if that is likely to happen soon.
+    pub(crate) async fn taking_part(&self) -> Result<(), ServiceError> {
+        if !self.node.is_apart() {
+            return Ok(());
+        }
+        self.node.takes_part().await.map_err(ServiceError::Apart)
+    }
+
+    /// Converts the error of a linearizable read. If this member's state has diverged from the
+    /// leader's, reports the divergence instead of "no leader".
+    pub(crate) fn explain(&self, error: ReadError) -> ServiceError {
+        if error != ReadError::NoLeader || !self.node.differs() {
+            return error.into();
+        }
+        let why =
+            "this member's state differs from the leader's, so it refuses fresh reads: see `ringfence cluster status`";
+        ServiceError::Apart(why.to_owned())
+    }
+
+    /// Returns the header for an answer at this revision.
+    pub(crate) fn header_at(&self, revision: Revision) -> Header {
+        let term = self.node.leadership().term;
+        let instance = self.replica.instance();
+        // A restored member may yet join a cluster whose revision is lower than its own, and
+        // clients remember the highest revision that they have seen.
+        let revision = if instance == 0 && self.node.is_apart() { 0 } else { revision };
+        Header { cluster: self.cluster, instance, member: self.id, revision, term }
+    }
+
+    /// Answers a query from the applied state, with that same state's header. A watch that starts
+    /// after the header's revision then neither misses nor repeats a change.
+    pub(crate) fn read<Q: Query>(&self, query: &Q) -> Result<(Q::Answer, Header), Refusal> {
+        let (_, state) = self.replica.state();
+        let answer = state.read(query)?;
+        let revision = state.read(&Stats)?.revision;
+        Ok((answer, self.header_at(revision)))
     }
 
     /// Waits until this member has applied every acknowledged write. Fails if this member doesn't
     /// take part in the cluster.
     pub(crate) async fn catch_up(&self) -> Result<(), ServiceError> {
-        self.headers.taking_part().await?;
+        self.taking_part().await?;
         Ok(self.reader.linearizable().await?)
     }
 
@@ -124,9 +166,6 @@ impl Member {
 /// `level` must be a level that this member has already applied. The entry that raised the level is
 /// then committed, so an accepted request always follows that entry in the log, whichever member
 /// leads.
-///
-/// # Errors
-/// The refusal that applying the request would give.
 pub fn check(request: &Request, level: u32) -> Result<(), Refusal> {
     let needed = request.level();
     if needed > level {

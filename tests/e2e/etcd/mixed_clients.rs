@@ -13,10 +13,9 @@ use ringfence_client::Client;
 use ringfence_harness::{
     TestCluster,
     etcd::{Etcd, Held, Lease, Way},
-    load::{LOCK, Load, REGISTER, Shared, pause},
+    load::{Action, Answer, ClientId, Ended, LOCK, Load, Mode, REGISTER, Shared, pause},
     wait::within,
 };
-use ringfence_simulation::history::{Action, Answer, ClientId, Ended, Mode};
 use tokio::sync::oneshot;
 use tonic::Status;
 

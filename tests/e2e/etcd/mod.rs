@@ -3,6 +3,7 @@
 mod access;
 mod calls;
 mod lists;
+#[cfg(feature = "slow")]
 mod mixed_clients;
 mod snapshots;
 mod watches;

@@ -8,8 +8,11 @@ use ringfence_core::{
     query::{Range, RangeAnswer, Select, Sort},
 };
 
-use super::super::{CallResult, unexpected};
-use crate::workload::{ended, worker::Worker};
+use super::super::CallResult;
+use crate::{
+    history::Ended,
+    workload::{ended, worker::Worker},
+};
 
 /// Reads a range, and returns the reply that a transaction with only this read would get.
 pub(super) async fn read(worker: &mut Worker, range: Range) -> CallResult<TxnReply> {
@@ -21,7 +24,7 @@ pub(super) async fn read(worker: &mut Worker, range: Range) -> CallResult<TxnRep
 
 pub(super) async fn ask(worker: &mut Worker, txn: core::Txn) -> CallResult<TxnReply> {
     let done = worker.client().kv().txn(asked(txn)).await;
-    done.map_err(|error| ended::write(&error)).and_then(|done| answered(done).ok_or_else(|| unexpected(())))
+    done.map_err(|error| ended::write(&error)).and_then(|done| answered(done).ok_or(Ended::Unknown))
 }
 
 fn asked(core::Txn { compare, then, otherwise }: core::Txn) -> Txn {

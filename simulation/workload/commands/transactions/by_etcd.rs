@@ -9,7 +9,6 @@ use ringfence_etcd_proto::{
     etcdserverpb::{
         self as pb,
         compare::{CompareResult, CompareTarget, TargetUnion},
-        kv_client::KvClient,
         range_request::{SortOrder, SortTarget},
         request_op::Request,
         response_op::Response,
@@ -18,24 +17,22 @@ use ringfence_etcd_proto::{
 };
 use tonic::Code;
 
-use super::super::{CallResult, unexpected};
+use super::super::CallResult;
 use crate::{history::Ended, workload::worker::Worker};
 
 /// The `range_end` of an unbounded range.
 const NO_END: &[u8] = b"\0";
 
 pub(super) async fn ask(worker: &mut Worker, txn: Txn) -> CallResult<TxnReply> {
-    let ask = worker.new_grpc_caller();
-    let question = asked(txn.clone());
-    let done = ask.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await }).await;
+    let done = worker.new_grpc_caller().ask(asked(txn.clone())).await;
     let done = done.map_err(|status| match status.code() {
         Code::InvalidArgument | Code::FailedPrecondition | Code::NotFound | Code::OutOfRange => {
             Ended::Refused(status.message().to_owned())
         }
         _ => Ended::Unknown,
     })?;
-    let revision = done.header.ok_or_else(|| unexpected(()))?.revision.unsigned_abs();
-    answered(done, revision, &txn).ok_or_else(|| unexpected(()))
+    let revision = done.header.ok_or(Ended::Unknown)?.revision.unsigned_abs();
+    answered(done, revision, &txn).ok_or(Ended::Unknown)
 }
 
 fn asked(Txn { compare, then, otherwise }: Txn) -> pb::TxnRequest {

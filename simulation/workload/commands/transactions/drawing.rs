@@ -27,10 +27,6 @@ const PATHS: [&str; 3] = ["t", "t/0", "t/2"];
 /// The prefix of sequential names.
 const NUMBERED: &str = "q/t-";
 
-fn key(number: usize) -> Bytes {
-    Bytes::from_static(KEYS[number].as_bytes())
-}
-
 pub(super) struct Drawing<'a> {
     worker: &'a mut Worker,
     way: Way,
@@ -51,11 +47,16 @@ impl<'a> Drawing<'a> {
         known: &'a BTreeMap<Bytes, KeyVersion>,
         reads: bool,
     ) -> Self {
-        Self { worker, way, session, known, free: (0..KEYS.len()).map(key).collect(), reads }
+        Self { worker, way, session, known, free: KEYS.map(Bytes::from).into(), reads }
     }
 
-    fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        of.get(self.worker.below(of.len())).copied()
+    fn pick<T: Copy>(&mut self, of: &[T]) -> T {
+        of[self.worker.below(of.len())]
+    }
+
+    /// Decides on a feature that etcd's API always uses, and that our client never uses.
+    fn is_like_etcd(&mut self) -> bool {
+        self.way == Way::Etcd || (self.way == Way::Service && self.worker.chance(0.2))
     }
 
     pub(super) fn txn(&mut self, depth: usize) -> Txn {
@@ -82,7 +83,7 @@ impl<'a> Drawing<'a> {
     fn key(&mut self) -> Bytes {
         let free = self.free.len();
         if free == 0 || self.worker.chance(0.03) {
-            return key(self.worker.below(KEYS.len()));
+            return Bytes::from(self.pick(&KEYS));
         }
         self.free.swap_remove(self.worker.below(free))
     }
@@ -117,7 +118,7 @@ impl<'a> Drawing<'a> {
     }
 
     fn span(&mut self) -> Span {
-        let (one, other) = (key(self.worker.below(KEYS.len())), key(self.worker.below(KEYS.len())));
+        let (one, other) = (Bytes::from(self.pick(&KEYS)), Bytes::from(self.pick(&KEYS)));
         match self.worker.below(6) {
             0 => Span::Key(one),
             // Half of these ranges are empty. Don't give empty ranges to our own client, since its
@@ -131,20 +132,16 @@ impl<'a> Drawing<'a> {
     pub(super) fn range(&mut self) -> Range {
         let sorts = [Sort::Key, Sort::Version, Sort::CreateRevision, Sort::ModRevision, Sort::Value];
         let mut range = Range::new(Select::Span(self.span()));
-        range.sort = self.pick(&sorts).unwrap_or_default();
+        range.sort = self.pick(&sorts);
         range.descending = self.worker.chance(0.5);
         range.count_only = self.worker.chance(0.1);
         range.keys_only = self.worker.chance(0.1);
-        range.whole = match self.way {
-            Way::Service => self.worker.chance(0.2),
-            Way::Client => false,
-            Way::Etcd => true,
-        };
+        range.whole = self.is_like_etcd();
         if self.worker.chance(0.3) {
             range.limit = self.worker.below(3) + 1;
         }
         if self.way != Way::Etcd && self.worker.chance(0.15) {
-            let path = PATHS[self.worker.below(PATHS.len())];
+            let path = self.pick(&PATHS);
             return Range { select: Select::Children(path.into()), sort: Sort::Key, whole: false, ..range };
         }
         match self.worker.below(10) {
@@ -166,15 +163,9 @@ impl<'a> Drawing<'a> {
     /// Draws a comparison. It usually expects what the client last read, so that the comparison can
     /// succeed.
     fn compare(&mut self) -> Compare {
-        let known = self.known.len();
-        let value_required = match self.way {
-            Way::Service => self.worker.chance(0.2),
-            Way::Client => false,
-            Way::Etcd => true,
-        };
-        let version = self.known.values().nth(self.worker.below(known)).cloned();
-        let relations = [Relation::Equal, Relation::NotEqual, Relation::Less, Relation::Greater];
-        let relation = self.pick(&relations).unwrap_or(Relation::Equal);
+        let value_required = self.is_like_etcd();
+        let version = self.known.values().nth(self.worker.below(self.known.len())).cloned();
+        let relation = self.pick(&[Relation::Equal, Relation::NotEqual, Relation::Less, Relation::Greater]);
         let Some(version) = version.filter(|_| self.worker.chance(0.5)) else {
             let revision = self.revision();
             let target = match self.worker.below(4) {

@@ -13,7 +13,7 @@ use ringfence_client::Session;
 use ringfence_core::{Command, KeyVersion, Op, OpReply, Reply, SessionId, Txn, TxnReply, query::ReadTxn};
 
 use self::drawing::{Drawing, Way};
-use super::{CallResult, unexpected};
+use super::CallResult;
 use crate::{
     history::{Action, Answer, Ended},
     workload::worker::Worker,
@@ -48,7 +48,7 @@ async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Byt
         Some(range) => Txn { then: vec![Op::Range(range.clone())], ..Txn::default() },
         None => drawing.txn(0),
     };
-    let open = worker.recorder().call(worker.me(), Action::Txn { txn: txn.clone() });
+    let open = worker.begin(Action::Txn { txn: txn.clone() });
     let reply = match (way, range) {
         (_, Some(range)) => by_client::read(worker, range).await,
         (Way::Service, _) => by_service(worker, txn, reads).await,
@@ -71,7 +71,7 @@ async fn by_service(worker: &mut Worker, txn: Txn, reads: bool) -> CallResult<Tx
         true => caller.read(ReadTxn(txn)).await,
         false => match caller.write(Command::Txn(txn), None).await? {
             Reply::Txn(reply) => Ok(reply),
-            other => Err(unexpected(other)),
+            _ => Err(Ended::Unknown),
         },
     }
 }

@@ -15,7 +15,7 @@
 
 mod read;
 mod schema;
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests;
 mod write;
 

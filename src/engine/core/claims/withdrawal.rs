@@ -16,6 +16,8 @@ impl Step<'_> {
         // A superseded call may be on a dead member, and never withdraw. It can be ignored while
         // one of its claims waits, because it can't have reported a grant then.
         let is_dismissed = |other: &Call| {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(GrantedAttemptDismissed => return call.supersedes(*other));
             call.supersedes(*other) && found.iter().any(|(view, calls)| !view.owner && calls.contains(other))
         };
         for (view, calls) in found.iter().filter(|(_, calls)| call.id == 0 || calls.contains(&call)) {

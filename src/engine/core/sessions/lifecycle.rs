@@ -33,6 +33,8 @@ impl Step<'_> {
             if !alike {
                 return Err(Refusal::SessionExists(id));
             }
+            #[cfg(madsim)]
+            ringfence_probes::plant!(OpeningNotRenewed => return Ok(Reply::SessionOpened { id, ttl_ms }));
             if self.renew(id).is_none() {
                 return Err(Refusal::SessionExpired(id));
             }

@@ -46,7 +46,6 @@ pub type Instant = <Runtime as AsyncRuntime>::Instant;
 
 /// How far a member is behind.
 pub struct Lag {
-    /// The number of entries that the member lacks.
     pub entries: u64,
     /// Whether the member has acknowledged any entries since this node became leader.
     has_acknowledged: bool,
@@ -55,9 +54,7 @@ pub struct Lag {
 /// Changes the cluster's membership and transfers leadership.
 #[derive(Clone)]
 pub struct Administrator {
-    /// This member's Raft instance.
     pub raft: Raft,
-    /// The connections to the other members.
     pub pool: Pool,
     /// The maximum time that a change waits for a quorum.
     pub timeout: Duration,
@@ -68,10 +65,6 @@ pub struct Administrator {
 }
 
 impl Administrator {
-    /// See [`ringfence_consensus::Membership::admin`].
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     pub async fn admin(&self, admin: Admin) -> Result<AdminDone, AdminError> {
         if self.stopping.is_stopping() {
             return Err(AdminError::Stopped);
@@ -86,7 +79,6 @@ impl Administrator {
         Ok(AdminDone::default())
     }
 
-    /// Checks that this node is the leader.
     pub fn expect_leader(&self) -> Result<(), AdminError> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -245,16 +237,7 @@ impl Administrator {
         // Send a heartbeat now instead of waiting for the next regular one. The call fails only if
         // raft has stopped.
         let _ = self.raft.trigger().heartbeat().await;
-        let waiting = async {
-            loop {
-                // Mark the metrics as seen before reading them, so that `changed` can't miss an
-                // update that arrives after the read.
-                drop(metrics.borrow_and_update());
-                if answer().len() >= enough || self.expect_leader().is_err() || metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
+        let waiting = metrics.wait_until(|_| answer().len() >= enough || self.expect_leader().is_err());
         let _ = Runtime::timeout(self.patience, waiting).await;
         answer()
     }
@@ -338,10 +321,6 @@ impl Administrator {
     }
 }
 
-/// Validates a new member's description.
-///
-/// # Errors
-/// [`AdminError::InvalidAddress`].
 pub fn check_member(member: &Member) -> Result<(), AdminError> {
     if member.id == 0 || member.id > NODE_ID_MAX {
         return Err(AdminError::InvalidAddress(format!("node id {}: ids are 1 to 2^63 - 1", member.id)));

@@ -82,7 +82,7 @@ fn parts(address: &str) -> Option<(Host, u16)> {
     Some((host, port.parse().ok()?))
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

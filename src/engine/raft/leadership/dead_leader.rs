@@ -37,14 +37,13 @@ const STAGGER: Duration = Duration::from_millis(50);
 const PROBES: u32 = 8;
 const PROBE_PAUSE: Duration = Duration::from_millis(25);
 
-/// Starts an early election when the leader's process dies. Clones share their state.
-#[derive(Clone)]
+/// Starts an early election when the leader's process dies.
 pub struct DeadLeaderDetector {
     pool: Pool,
-    eligibility: Eligibility,
+    eligibility: Arc<Eligibility>,
     stopping: Stopping,
     /// Set while a check of the leader runs, so that only one runs at a time.
-    checking: Arc<AtomicBool>,
+    checking: AtomicBool,
 }
 
 /// A leader that may be dead, and the data needed to replace it.
@@ -56,12 +55,12 @@ struct Suspect {
 }
 
 impl DeadLeaderDetector {
-    pub fn new(pool: Pool, eligibility: Eligibility, stopping: Stopping) -> Self {
-        Self { pool, eligibility, stopping, checking: Arc::default() }
+    pub fn new(pool: Pool, eligibility: Arc<Eligibility>, stopping: Stopping) -> Self {
+        Self { pool, eligibility, stopping, checking: false.into() }
     }
 
     /// Tells the detector that the replication stream from `leader` broke.
-    pub fn broke_off(&self, leader: u64) {
+    pub fn broke_off(self: &Arc<Self>, leader: u64) {
         if self.stopping.is_stopping() || self.checking.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -89,14 +88,14 @@ impl DeadLeaderDetector {
             return;
         }
         tracing::info!(leader, "the leader's port is closed; standing for election");
-        let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, *self.eligibility.raft().node_id(), None);
+        let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, *self.eligibility.raft.node_id(), None);
         // If this node can't stand for election now, the election timeout is the fallback.
-        let _ = self.eligibility.raft().handle_transfer_leader(request).await;
+        let _ = self.eligibility.raft.handle_transfer_leader(request).await;
     }
 
     /// Returns `None` if this node no longer follows `leader`, or can't stand for election.
     fn suspect(&self, leader: u64) -> Option<Suspect> {
-        let metrics = self.eligibility.raft().server_metrics();
+        let metrics = self.eligibility.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         if !self.eligibility.may_stand()
             || metrics.current_leader != Some(leader)

@@ -2,6 +2,7 @@
 
 use std::{
     pin::pin,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,8 +21,8 @@ use super::{
 use crate::{
     admin::Administrator,
     alarms::{Alarms, alarm},
-    handle::membership,
-    network::leader_contact::{Isolation, LeaderContact},
+    handle::{matched, membership},
+    network::leader_contact::Isolation,
     runtime::Runtime,
     types::LogId,
 };
@@ -29,11 +30,9 @@ use crate::{
 /// The parts of a member on which the policy's decisions act.
 pub struct Driver {
     pub administrator: Administrator,
-    pub eligibility: Eligibility,
-    pub heard: LeaderContact,
+    pub eligibility: Arc<Eligibility>,
     pub alarms: Alarms,
     pub timeouts: Timeouts,
-    /// This member's `leader_priority`.
     pub priority: u32,
 }
 
@@ -41,7 +40,7 @@ impl Driver {
     /// Runs until the member stops.
     pub async fn run(self) {
         let (Administrator { raft, pool, stopping, .. }, timeouts) = (&self.administrator, self.timeouts);
-        let table = self.eligibility.table();
+        let table = &self.eligibility.table;
         let (mut policy, mut survey) =
             (Policy::new(Instant::now(), timeouts), Survey::new(pool.clone(), timeouts, table.clone()));
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
@@ -52,7 +51,7 @@ impl Driver {
             let mut changed = pin!(self.eligibility.changed());
             drop(server.borrow_and_update());
             drop(data.borrow_and_update());
-            let until_forgotten = self.heard.expire(timeouts.election);
+            let until_forgotten = self.eligibility.heard.expire(timeouts.election);
             let (now, own) = (Instant::now(), self.own());
             let decisions = policy.step(now, &own, &table.lock());
             self.follow_disk(&was, &own);
@@ -88,8 +87,10 @@ impl Driver {
         let Administrator { raft, pool, .. } = &self.administrator;
         let (server, data) = (raft.server_metrics().borrow_watched().clone(), raft.data_metrics());
         let (leads, members) = (server.state == ServerState::Leader, &server.membership_config);
-        let leader = server.current_leader.filter(|id| if *id == server.id { leads } else { self.heard.hears(*id) });
-        let heard = self.heard.silence().filter(|(last, _)| Some(*last) == leader).map(|(_, silence)| silence);
+        let leader =
+            server.current_leader.filter(|id| if *id == server.id { leads } else { self.eligibility.heard.hears(*id) });
+        let heard =
+            self.eligibility.heard.silence().filter(|(last, _)| Some(*last) == leader).map(|(_, silence)| silence);
         let (data, index) = (data.borrow_watched(), |id: Option<LogId>| id.map_or(0, |id| id.index));
         Own {
             id: server.id,
@@ -103,7 +104,7 @@ impl Driver {
             last: index(data.last_log),
             committed: index(data.local_committed),
             applied: index(data.last_applied),
-            matched: data.replication.iter().flatten().map(|(id, matched)| (*id, index(*matched))).collect(),
+            matched: matched(&data),
             sending: pool.traffic().sending(),
             disk: self.eligibility.disk(),
         }
@@ -113,7 +114,7 @@ impl Driver {
         self.eligibility.review();
         if own.disk.is_unsteady && !was.disk.is_unsteady {
             // Only messages that arrive after the stall began name a leader that raft doesn't know.
-            self.heard.forget();
+            self.eligibility.heard.forget();
         }
         if was.disk.is_full && !own.disk.is_full {
             // The full disk may have postponed a snapshot. A stalled raft mustn't hold this task
@@ -135,7 +136,7 @@ impl Driver {
             if let Some(motive) = decisions.falls_silent {
                 // A leader without a majority has said so, and falls silent again and again.
                 if motive == Motive::NoCommits {
-                    let drops_large = self.eligibility.table().lock().links().iter().any(|link| link.drops_large);
+                    let drops_large = self.eligibility.table.lock().links().iter().any(|link| link.drops_large);
                     tracing::warn!(drops_large, "this leader's entries reach no majority, so it lets the others elect");
                 }
                 traffic.set_motive(Some((own.term, motive)));
@@ -176,7 +177,7 @@ impl Driver {
             Some(Isolation::InMinorityWith(_)) if ringfence_probes::plant!(MinorityFollowerStaysReady) => return,
             _ => {}
         }
-        if !self.heard.isolate(isolation) {
+        if !self.eligibility.heard.isolate(isolation) {
             return;
         }
         match isolation {

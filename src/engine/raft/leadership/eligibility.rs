@@ -20,18 +20,13 @@ use crate::{
     storage::{free_space::FreeSpace, stall::Stall},
 };
 
-/// A member's eligibility to lead. Clones share their state.
-#[derive(Clone)]
+/// A member's eligibility to lead.
 pub struct Eligibility {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    raft: Raft,
-    free_space: FreeSpace,
-    stall: Stall,
-    heard: LeaderContact,
-    table: Arc<Mutex<Table>>,
+    pub raft: Raft,
+    free_space: Arc<FreeSpace>,
+    stall: Arc<Stall>,
+    pub heard: LeaderContact,
+    pub table: Arc<Mutex<Table>>,
     contact: Mutex<Contact>,
     contact_changed: Notify,
     /// Whether elections wait for [`Eligibility::allow_elections`]. The lock is held while enabling
@@ -40,47 +35,35 @@ struct Inner {
 }
 
 impl Eligibility {
-    pub fn new(raft: Raft, free_space: FreeSpace, stall: Stall, heard: LeaderContact) -> Self {
+    pub fn new(raft: Raft, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
         let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
-        let (contact, contact_changed) = Default::default();
-        Self { inner: Arc::new(Inner { raft, free_space, stall, heard, table, contact, contact_changed, postponed }) }
+        let (heard, contact, contact_changed) = Default::default();
+        Self { raft, free_space, stall, heard, table, contact, contact_changed, postponed }
     }
 
-    /// Returns the member's Raft instance.
-    pub fn raft(&self) -> &Raft {
-        &self.inner.raft
-    }
-
-    /// Returns the table of peers.
-    pub fn table(&self) -> &Arc<Mutex<Table>> {
-        &self.inner.table
-    }
-
-    /// Returns the state of the disk.
     pub fn disk(&self) -> Disk {
-        let Inner { free_space, stall, .. } = &*self.inner;
+        let Self { free_space, stall, .. } = self;
         Disk { is_full: free_space.is_full(), is_left_behind: stall.is_aside(), is_unsteady: stall.is_unsteady() }
     }
 
     /// Whether this member may act as leader if raft elects it.
     pub fn may_lead(&self) -> bool {
-        self.disk().forbids_leading().is_none() && *self.inner.contact.lock() == Contact::Answering
+        self.disk().forbids_leading().is_none() && *self.contact.lock() == Contact::Answering
     }
 
-    /// Whether this member may stand for election.
     pub fn may_stand(&self) -> bool {
         self.disk().may_stand()
     }
 
     /// Whether this member is the leader but has lost contact with a majority.
     pub fn is_cut_off(&self) -> bool {
-        *self.inner.contact.lock() == Contact::Lost
+        *self.contact.lock() == Contact::Lost
     }
 
     /// Waits until [`Eligibility::is_cut_off`]. Cancel safe.
     pub async fn cut_off(&self) {
         loop {
-            let changed = self.inner.contact_changed.notified();
+            let changed = self.contact_changed.notified();
             if self.is_cut_off() {
                 return;
             }
@@ -90,30 +73,30 @@ impl Eligibility {
 
     /// Publishes the policy's judgement of this leader's contact.
     pub fn set_contact(&self, contact: Contact) {
-        *self.inner.contact.lock() = contact;
+        *self.contact.lock() = contact;
         self.announce();
     }
 
     /// Wakes the tasks that wait for a change of leadership.
     pub fn announce(&self) {
-        self.inner.contact_changed.notify_waiters();
+        self.contact_changed.notify_waiters();
     }
 
     /// While the disk is stalled, returns the leader that has sent this member messages since the
     /// stall began. Raft doesn't report that leader yet, because it waits to save the vote.
     pub fn leader_heard_during_stall(&self) -> Option<u64> {
-        if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
+        if self.stall.is_stalled() { self.heard.last() } else { None }
     }
 
     /// Enables or disables raft's elections on this member.
     pub fn review(&self) {
-        let postponed = self.inner.postponed.lock();
-        self.raft().runtime_config().elect(!*postponed && self.may_stand());
+        let postponed = self.postponed.lock();
+        self.raft.runtime_config().elect(!*postponed && self.may_stand());
     }
 
     /// Lets a member stand for election that started with elections turned off.
     pub fn allow_elections(&self) {
-        *self.inner.postponed.lock() = false;
+        *self.postponed.lock() = false;
         self.review();
     }
 
@@ -121,14 +104,14 @@ impl Eligibility {
     pub async fn held_up(&self) {
         tokio::select! {
             biased;
-            () = self.inner.stall.holds_raft_up() => {}
-            () = self.until(|| self.inner.free_space.is_full().then_some(())) => {}
+            () = self.stall.holds_raft_up() => {}
+            () = self.until(|| self.free_space.is_full().then_some(())) => {}
         }
     }
 
     /// Resolves if the disk, the contact or the heard leader changes after this call. Cancel safe.
     pub fn changed(&self) -> impl Future<Output = ()> {
-        let Inner { free_space, stall, heard, contact_changed, .. } = &*self.inner;
+        let Self { free_space, stall, heard, contact_changed, .. } = self;
         let (a, b, c, d) = (free_space.changed(), stall.changed(), contact_changed.notified(), heard.changed());
         async move {
             select(select(pin!(a), pin!(b)), select(pin!(c), pin!(d))).await;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, TryFutureExt as _, stream::FuturesUnordered};
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{AdminDone, AdminError, Ineligibility, Ineligible, explain};
 use ringfence_proto::peer::Motive;
@@ -19,9 +19,6 @@ use crate::{
 impl Administrator {
     /// Transfers leadership. The result names the new leader, because the caller may not have heard
     /// from that leader yet.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     pub async fn transfer(&self, id: u64, motive: Motive) -> Result<AdminDone, AdminError> {
         let me = *self.raft.node_id();
         let voters = self.voters();
@@ -49,12 +46,9 @@ impl Administrator {
 
     /// Hands leadership over, and waits until another node is the leader. Returns that node's id,
     /// or `None` on timeout.
-    ///
-    /// # Errors
-    /// If raft stops.
     pub async fn hand_to(&self, successor: u64, motive: Motive) -> Result<Option<u64>, AdminError> {
         self.begin_transfer(successor, motive).await?;
-        match Runtime::timeout(self.timeout, self.led_by_another(*self.raft.node_id())).await {
+        match Runtime::timeout(self.timeout, self.led_by_another()).await {
             Ok(Some(leader)) => Ok(Some(leader)),
             Ok(None) => Err(AdminError::Stopped),
             Err(_) => {
@@ -86,17 +80,9 @@ impl Administrator {
 
     /// Waits until another node is the leader, and returns its id. Returns `None` if raft stops.
     /// Cancel safe.
-    pub fn led_by_another(&self, me: u64) -> impl Future<Output = Option<u64>> + Send {
+    pub async fn led_by_another(&self) -> Option<u64> {
         let mut metrics = self.raft.server_metrics();
-        async move {
-            loop {
-                let leader = metrics.borrow_and_update().current_leader;
-                if let Some(leader) = leader.filter(|leader| *leader != me) {
-                    return Some(leader);
-                }
-                metrics.changed().await.ok()?;
-            }
-        }
+        metrics.wait_until(|now| now.current_leader.is_some_and(|leader| leader != now.id)).await.ok()?.current_leader
     }
 
     /// Returns the first of these voters that reports a healthy disk and has the leader's current
@@ -107,11 +93,8 @@ impl Administrator {
     pub async fn successor(&self, among: &BTreeSet<u64>, patience: Duration) -> Result<u64, Vec<Ineligible>> {
         let last = self.raft.data_metrics().borrow_watched().last_log.map(|last| last.index);
         let asked = among.iter().filter(|id| *id != self.raft.node_id());
-        let mut asked: FuturesUnordered<_> = asked
-            .map(
-                |id| async move { self.can_lead(*id, last, patience).await.map_err(|why| Ineligible { id: *id, why }) },
-            )
-            .collect();
+        let ask = |id| self.can_lead(id, last, patience).map_err(move |why| Ineligible { id, why });
+        let mut asked: FuturesUnordered<_> = asked.copied().map(ask).collect();
         let mut ineligible = Vec::new();
         while let Some(answer) = asked.next().await {
             match answer {
@@ -135,18 +118,9 @@ impl Administrator {
             Err(why) => return Err(why),
         }
         let mut metrics = self.raft.data_metrics();
-        let caught_up = async {
-            loop {
-                // Mark the metrics as seen before reading them, so that a change right after the
-                // read still ends the wait.
-                drop(metrics.borrow_and_update());
-                if self.matched(id) >= last || self.expect_leader().is_err() || metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
+        let caught_up = metrics.wait_until(|_| self.matched(id) >= last || self.expect_leader().is_err());
         match Runtime::timeout(patience.saturating_sub(asked.elapsed()), caught_up).await {
-            Ok(()) => Ok(id),
+            Ok(_) => Ok(id),
             Err(_) => Err(Ineligibility::Lags { behind: self.lag(id).entries }),
         }
     }

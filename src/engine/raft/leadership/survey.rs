@@ -24,6 +24,7 @@ use crate::{
         forward::Forwarder,
         ping::{passes_large, ping},
         pool::{Lane, Pool},
+        sockets::open_link,
     },
     runtime::Runtime,
 };
@@ -118,13 +119,8 @@ async fn status(
     let answer = Forwarder { pool: &pool, to, address: &address, deadline }.ask_status().await;
     let answer = answer.map_err(|error| error.to_string())?;
     let status = answer.status.ok_or("the answer comes from a newer version")?;
-    Ok(Box::new(Answer {
-        status,
-        start: answer.start,
-        priority: answer.leader_priority,
-        asked,
-        arrived: Instant::now(),
-    }))
+    let (start, priority) = (answer.start, answer.leader_priority);
+    Ok(Box::new(Answer { status, start, priority, asked, arrived: Instant::now() }))
 }
 
 async fn measure(pool: Pool, to: u64, address: String, timeout: Duration) -> Option<(Duration, bool)> {
@@ -136,13 +132,9 @@ async fn measure(pool: Pool, to: u64, address: String, timeout: Duration) -> Opt
     };
     let first = round_trip().await?;
     let large = Runtime::timeout(timeout, passes_large(pool, to, address));
-    #[cfg(not(madsim))]
-    let large = {
-        let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.call_client(address, lane).ok());
-        let (urgent, forward) = (urgent?, forward?);
-        async move { tokio::join!(large, urgent.call_link.open(), forward.call_link.open()).0 }
-    };
-    let passes = large.await.unwrap_or(false);
+    let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.call_client(address, lane).ok());
+    let (urgent, forward) = (urgent?, forward?);
+    let passes = tokio::join!(large, open_link(&urgent), open_link(&forward)).0.unwrap_or(false);
     // The first ping may have had to connect.
     Some((round_trip().await?.min(first), passes))
 }

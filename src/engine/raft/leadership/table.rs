@@ -19,7 +19,6 @@ pub struct Table {
     pub rows: BTreeMap<u64, Row>,
 }
 
-/// The observations of one member.
 #[derive(Default)]
 pub struct Row {
     /// The newest answer, even if later requests have failed.
@@ -34,12 +33,10 @@ pub struct Row {
     pub large_lost: u32,
 }
 
-/// A member's answer to a status request.
 pub struct Answer {
     pub status: MemberStatus,
     /// Identifies the member's process.
     pub start: u64,
-    /// The member's `leader_priority`.
     pub priority: u32,
     pub asked: Instant,
     pub arrived: Instant,

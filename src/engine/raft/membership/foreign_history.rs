@@ -6,20 +6,17 @@
 //! entries. It still answers heartbeats and vote requests, until the
 //! [comparison](crate::membership::comparison) decides which member has diverged.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
 
 use crate::types::{LogId, TypeConfig};
 
-/// Remembers whether a leader has sent another history. Clones share their state.
-#[derive(Clone, Default)]
+/// Remembers whether a leader has sent another history.
+#[derive(Default)]
 pub struct ForeignHistory {
-    is_committed: Arc<AtomicBool>,
+    is_committed: AtomicBool,
 }
 
 impl ForeignHistory {
@@ -70,21 +67,15 @@ fn ids(request: &AppendEntriesRequest<TypeConfig>) -> impl Iterator<Item = LogId
 
 #[cfg(test)]
 mod tests {
-    use ringfence_proto::storage;
-
     use super::*;
     use crate::{
-        codec,
-        types::{LogEntry, Payload, Vote},
+        tests::fixtures::{blank, log_id as id},
+        types::Vote,
     };
-
-    fn id(term: u64, index: u64) -> LogId {
-        codec::log_id_from(&storage::LogId { term, node: 1, index })
-    }
 
     /// Builds a request. The first id becomes `prev_log_id`, and the last one the commit index.
     fn request(ids: &[LogId]) -> AppendEntriesRequest<TypeConfig> {
-        let entries = ids[1..].iter().map(|id| LogEntry { log_id: *id, payload: Payload::Blank }).collect();
+        let entries = ids[1..].iter().copied().map(blank).collect();
         let (prev_log_id, leader_commit) = (Some(ids[0]), ids.last().copied());
         AppendEntriesRequest { vote: Vote::new_committed(3, 1), prev_log_id, entries, leader_commit }
     }

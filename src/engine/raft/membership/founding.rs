@@ -14,21 +14,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
 use openraft_rt::{AsyncRuntime, WatchReceiver};
-use ringfence_replica::Stopping;
 
-use super::participation::{Participation, Stage, stage_of};
-use crate::{
-    handle::Raft,
-    network::{forward::Forwarder, pool::Pool},
-    runtime::Runtime,
-    types::Addresses,
+use super::{
+    participation::{Stage, stage_of},
+    parts::Parts,
 };
+use crate::{network::forward::Forwarder, runtime::Runtime, types::Addresses};
 
 /// The pause between two rounds of status requests during founding.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -41,33 +39,15 @@ const PATIENT_ROUNDS: u32 = 40;
 
 /// Founds a cluster together with the other founders.
 pub struct Founder {
-    /// This member's raft.
-    pub raft: Raft,
-    /// The connections to the other members.
-    pub pool: Pool,
-    /// Whether this member takes part in Raft yet.
-    pub participation: Participation,
+    pub parts: Arc<Parts>,
     /// All founders, including this member.
     pub founders: BTreeMap<u64, Addresses>,
-    /// How long the only founder of a cluster waits to hear from a leader before founding. The
-    /// cluster may already exist and have grown. If the founder has lost its disk, it doesn't know
-    /// the added members and can't ask them.
-    pub listens: Duration,
-    /// The founders that have never run, according to the operator. This member doesn't wait for
-    /// those founders.
-    pub without: BTreeSet<u64>,
-    /// The timeout of one status request.
-    pub patience: Duration,
-    /// The stop signal.
-    pub stopping: Stopping,
 }
 
-/// A founder's next step.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
     /// Found a new cluster, by writing its first log entry.
     Found,
-    /// Take part in raft.
     TakePart,
     /// Wait until a leader readmits this member, because the cluster already exists.
     AwaitReadmission,
@@ -77,6 +57,10 @@ enum Next {
     AwaitFounders,
 }
 
+fn silent(others: &BTreeMap<u64, Option<Stage>>) -> BTreeSet<u64> {
+    others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect()
+}
+
 /// Chooses the next step. `own` is this founder's stage, and `was_contacted` says whether a member
 /// of an existing cluster has contacted this founder. `others` holds the other founders' stages,
 /// with `None` for a founder that didn't answer.
@@ -84,7 +68,7 @@ fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) 
     #[cfg(madsim)]
     let was_contacted = was_contacted && !ringfence_probes::plant!(CalledFounderFounds);
     let is = |stage| others.values().any(|answer| *answer == Some(stage));
-    let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
+    let silent = silent(others);
     match own {
         Stage::Founding if is(Stage::TakesPart) => Next::TakePart,
         Stage::Blank if was_contacted || is(Stage::TakesPart) || is(Stage::Quarantined) => Next::AwaitReadmission,
@@ -101,14 +85,17 @@ impl Founder {
     /// Founds the cluster, or discovers that the cluster already exists. Returns when this member
     /// takes part in Raft, or when the node stops.
     pub async fn run(self) {
-        if self.founders.len() == 1 && self.participation.stage() == Stage::Blank {
-            Runtime::sleep(self.listens).await;
+        let Parts { participation, stopping, settings, .. } = &*self.parts;
+        if self.founders.len() == 1 && participation.stage() == Stage::Blank {
+            // The cluster may already exist and have grown. If this founder has lost its disk, it
+            // doesn't know the added members and can't ask them.
+            Runtime::sleep(settings.listens_before_founding).await;
         }
         let mut round = 0;
-        while self.participation.is_new() && !self.stopping.is_stopping() {
+        while participation.is_new() && !stopping.is_stopping() {
             let others = self.ask_others().await;
             round += 1;
-            let pause = match next(self.participation.stage(), self.participation.contacted_by().is_some(), &others) {
+            let pause = match next(participation.stage(), participation.contacted_by().is_some(), &others) {
                 Next::Found => {
                     if !self.found().await {
                         return;
@@ -116,34 +103,35 @@ impl Founder {
                     continue;
                 }
                 Next::TakePart => {
-                    if self.participation.take_part().await.is_ok() {
+                    if participation.take_part().await.is_ok() {
                         tracing::info!("the cluster is founded");
                         self.elect_first(&others).await;
                     }
                     return;
                 }
                 Next::AwaitReadmission => {
-                    self.participation.set_waits_for(self.readmission(&others));
+                    participation.set_waits_for(self.readmission(&others));
                     LONG_PAUSE
                 }
                 Next::Ask(silent) if round > PATIENT_ROUNDS => {
-                    self.participation.set_waits_for(self.missing(&silent));
+                    participation.set_waits_for(self.missing(&silent));
                     LONG_PAUSE
                 }
                 Next::Ask(_) | Next::AwaitFounders => PAUSE,
             };
-            let Some(()) = self.stopping.run(Runtime::sleep(pause)).await else { return };
+            let Some(()) = stopping.run(Runtime::sleep(pause)).await else { return };
         }
     }
 
     /// Asks the other founders for their stages.
     async fn ask_others(&self) -> BTreeMap<u64, Option<Stage>> {
-        let own = self.raft.node_id();
-        let others = self.founders.iter().filter(|(id, _)| *id != own && !self.without.contains(id));
+        let Parts { raft, pool, settings, .. } = &*self.parts;
+        let own = raft.node_id();
+        let others = self.founders.iter().filter(|(id, _)| *id != own && !settings.found_without.contains(id));
         #[cfg(madsim)]
         let others = others.filter(|_| !ringfence_probes::plant!(BlankFounds));
         let asked = others.map(|(id, addresses)| async move {
-            let forwarder = Forwarder { pool: &self.pool, to: *id, address: &addresses.peer, deadline: self.patience };
+            let forwarder = Forwarder { pool, to: *id, address: &addresses.peer, deadline: settings.silence_max() };
             (*id, forwarder.ask_status().await.ok().map(|status| stage_of(status.stage)))
         });
         join_all(asked).await.into_iter().collect()
@@ -151,12 +139,12 @@ impl Founder {
 
     /// Writes the first entry. Returns false if the member can't continue.
     async fn found(&self) -> bool {
-        if self.participation.begin_founding().await.is_err() {
+        if self.parts.participation.begin_founding().await.is_err() {
             return false;
         }
-        match self.raft.initialize(self.founders.clone()).await {
+        match self.parts.raft.initialize(self.founders.clone()).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                self.participation.founds();
+                self.parts.participation.founds();
                 true
             }
             Err(error) => {
@@ -169,17 +157,19 @@ impl Founder {
     /// If this member is the founder with the lowest id, starts an election as soon as a majority
     /// can vote. This avoids waiting for the election timeout.
     async fn elect_first(&self, others: &BTreeMap<u64, Option<Stage>>) {
-        if self.founders.keys().next() != Some(self.raft.node_id()) || others.is_empty() {
+        if self.founders.keys().next() != Some(self.parts.raft.node_id()) || others.is_empty() {
             return;
         }
         for _ in 0..PATIENT_ROUNDS {
             let votes =
                 1 + self.ask_others().await.values().filter(|answer| **answer == Some(Stage::TakesPart)).count();
-            if self.stopping.is_stopping() || self.raft.server_metrics().borrow_watched().current_leader.is_some() {
+            if self.parts.stopping.is_stopping()
+                || self.parts.raft.server_metrics().borrow_watched().current_leader.is_some()
+            {
                 return;
             }
             if votes > self.founders.len() / 2 {
-                let _ = self.raft.trigger().elect(false).await;
+                let _ = self.parts.raft.trigger().elect(false).await;
                 return;
             }
             Runtime::sleep(PAUSE).await;
@@ -187,7 +177,7 @@ impl Founder {
     }
 
     fn missing(&self, silent: &BTreeSet<u64>) -> String {
-        let absent: Vec<String> = silent.union(&self.without).map(u64::to_string).collect();
+        let absent: Vec<String> = silent.union(&self.parts.settings.found_without).map(u64::to_string).collect();
         let advice = if 2 * absent.len() < self.founders.len() {
             format!(
                 ". If it was restored from a backup, start it. Only if it has no data and won't run soon, start the others \
@@ -205,7 +195,7 @@ impl Founder {
     }
 
     fn readmission(&self, others: &BTreeMap<u64, Option<Stage>>) -> String {
-        let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
+        let silent = silent(others);
         let needed = if silent.is_empty() {
             String::new()
         } else {
@@ -219,11 +209,8 @@ impl Founder {
         // message. The sender may be a forgotten member of an earlier cluster, which the operator
         // must find.
         let is_unlisted = |id: &u64| !self.founders.contains_key(id);
-        let caller = self
-            .participation
-            .contacted_by()
-            .filter(is_unlisted)
-            .map(|id| format!("; member {id} has called this one"));
+        let caller = self.parts.participation.contacted_by().filter(is_unlisted);
+        let caller = caller.map(|id| format!("; member {id} has called this one"));
         let needed = needed + &caller.unwrap_or_default();
         format!(
             "this member's disk is empty, but its cluster exists: it votes again once the leader has sent it everything{needed}"

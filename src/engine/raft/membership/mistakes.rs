@@ -37,7 +37,7 @@ impl Readmission {
         addresses: &Addresses,
         (vote, start): (Vote, u64),
     ) -> Result<bool, String> {
-        let Ok(Some(newest)) = self.administrator.raft.get_snapshot().await else { return Ok(false) };
+        let Ok(Some(newest)) = self.parts.raft.get_snapshot().await else { return Ok(false) };
         self.send(id, addresses, vote, newest, start).await?;
         Ok(true)
     }

@@ -6,6 +6,7 @@ pub mod founding;
 #[cfg(madsim)]
 pub mod mistakes;
 pub mod participation;
+pub mod parts;
 pub mod readmission;
 pub mod replaced;
 pub mod restored;

@@ -48,17 +48,12 @@ pub fn stage_of(number: i32) -> Stage {
     Stage::try_from(number).unwrap_or(Stage::Blank)
 }
 
-/// Tracks this member's stage. Clones share their state.
-#[derive(Clone)]
+/// Tracks this member's stage.
 pub struct Participation {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     stage: AtomicI32,
-    /// A run id that changes with every restart. It lets the member refuse a readmission that was
-    /// meant for an earlier run.
-    start: u64,
+    /// A run id that changes with every restart, and is never 0. It lets the member refuse a
+    /// readmission that was meant for an earlier run.
+    pub start: u64,
     /// Whether the member is configured to join an existing cluster. Its settings then list no
     /// founders.
     joins: bool,
@@ -80,11 +75,8 @@ struct Inner {
 impl Participation {
     /// Reads the member's stage from its disk. `joins` is true if the member joins an existing
     /// cluster instead of founding one.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
-    pub async fn open(disk: &Disk, joins: bool) -> io::Result<Self> {
-        let is_empty = disk.log.is_empty() && disk.snapshots.current().is_none();
+    pub async fn open(disk: &Disk, joins: bool) -> io::Result<Arc<Self>> {
+        let is_empty = disk.log.end().is_none() && disk.snapshots.current().is_none();
         let mut identity = disk.identity.get().await;
         let stage = match identity {
             Identity { quarantined_wall_ms: 1.., .. } => Stage::Quarantined,
@@ -99,7 +91,7 @@ impl Participation {
         if stage == Stage::Blank && (identity.origin.take().is_some() || !identity.disks.is_empty()) {
             disk.identity.change(|identity| (identity.origin, identity.disks) = (None, Vec::new())).await?;
         }
-        let inner = Inner {
+        let participation = Self {
             stage: (stage as i32).into(),
             start: random_id(),
             joins,
@@ -111,7 +103,6 @@ impl Participation {
             entering: tokio::sync::Mutex::default(),
             identity: disk.identity.clone(),
         };
-        let participation = Self { inner: Arc::new(inner) };
         match stage {
             Stage::TakesPart if !identity.takes_part => participation.take_part().await?,
             // Forget any stored vote, because it would keep raft from founding a cluster. This is
@@ -120,15 +111,13 @@ impl Participation {
             Stage::Blank => disk.log.forget_vote(),
             _ => {}
         }
-        Ok(participation)
+        Ok(Arc::new(participation))
     }
 
-    /// Returns the current stage.
     pub fn stage(&self) -> Stage {
-        stage_of(self.inner.stage.load(Ordering::Acquire))
+        stage_of(self.stage.load(Ordering::Acquire))
     }
 
-    /// Whether this member is blank or founding.
     pub fn is_new(&self) -> bool {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
     }
@@ -140,22 +129,19 @@ impl Participation {
 
     /// Returns the backup that this member or its cluster comes from.
     pub fn origin(&self) -> Option<Origin> {
-        self.inner.origin.lock().clone()
+        self.origin.lock().clone()
     }
 
     /// Returns the digest of that backup; 0 if there is none.
     pub fn backup(&self) -> u64 {
-        self.inner.origin.lock().as_ref().map_or(0, |origin| origin.backup)
+        self.origin.lock().as_ref().map_or(0, |origin| origin.backup)
     }
 
     /// Changes the origin. The change is durable when this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn set_origin(&self, origin: Option<Origin>) -> io::Result<()> {
         if self.origin() != origin {
-            self.inner.identity.change(|identity| identity.origin.clone_from(&origin)).await?;
-            *self.inner.origin.lock() = origin;
+            self.identity.change(|identity| identity.origin.clone_from(&origin)).await?;
+            *self.origin.lock() = origin;
         }
         Ok(())
     }
@@ -163,39 +149,34 @@ impl Participation {
     /// Returns the lock that a readmission and a restored founder hold, so that this member never
     /// enters two clusters at once.
     pub async fn entering(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.inner.entering.lock().await
-    }
-
-    /// Returns the run id, which changes with every restart and is never 0.
-    pub fn start(&self) -> u64 {
-        self.inner.start
+        self.entering.lock().await
     }
 
     /// Returns the id of a caller from an existing cluster that contacted this member while this
     /// member wasn't taking part yet.
     pub fn contacted_by(&self) -> Option<u64> {
-        Some(self.inner.contacted_by.load(Ordering::Acquire)).filter(|member| *member != 0)
+        Some(self.contacted_by.load(Ordering::Acquire)).filter(|member| *member != 0)
     }
 
     /// Records a call from a member of an existing cluster.
     pub fn note_contact(&self, member: u64) {
-        self.inner.contacted_by.store(member, Ordering::Release);
+        self.contacted_by.store(member, Ordering::Release);
     }
 
     /// When this member was quarantined, if that happened in an earlier run.
     pub fn quarantined_since(&self) -> Option<SystemTime> {
-        let wall_ms = self.inner.quarantined_wall_ms;
+        let wall_ms = self.quarantined_wall_ms;
         (wall_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wall_ms))
     }
 
     /// Returns the reason for the quarantine, unless it is a state that differs.
     pub fn quarantine_reason(&self) -> Option<String> {
-        self.inner.quarantine_reason.lock().clone()
+        self.quarantine_reason.lock().clone()
     }
 
     /// Quarantines the member at once for this reason, and stores that in the background.
-    pub fn quarantine_for(&self, reason: String, since: SystemTime) {
-        *self.inner.quarantine_reason.lock() = Some(reason);
+    pub fn quarantine_for(self: &Arc<Self>, reason: String, since: SystemTime) {
+        *self.quarantine_reason.lock() = Some(reason);
         self.set(Stage::Quarantined);
         let participation = self.clone();
         // A failed write stops the node.
@@ -204,9 +185,6 @@ impl Participation {
 
     /// Makes the member stop taking part, now and after every restart. The change is durable when
     /// this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn quarantine(&self, since: SystemTime) -> io::Result<()> {
         self.set(Stage::Quarantined);
         let wall_ms = since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
@@ -214,7 +192,7 @@ impl Participation {
         let reason = self.quarantine_reason().unwrap_or_default();
         let mark =
             |identity: &mut Identity| (identity.quarantined_wall_ms, identity.quarantine_reason) = (wall_ms, reason);
-        self.inner.identity.change(mark).await
+        self.identity.change(mark).await
     }
 
     /// Returns a sentence that says what the member waits for; `None` if it takes part.
@@ -222,10 +200,8 @@ impl Participation {
         match self.stage() {
             Stage::TakesPart => None,
             Stage::Quarantined => Some(self.quarantine_reason().unwrap_or_else(|| QUARANTINED.to_owned())),
-            Stage::Restored => Some(self.inner.waits_for.lock().clone().unwrap_or_else(|| RESTORED.to_owned())),
-            Stage::Blank | Stage::Founding => {
-                Some(self.inner.waits_for.lock().clone().unwrap_or_else(|| EMPTY_DISK.to_owned()))
-            }
+            Stage::Restored => Some(self.waits_for.lock().as_deref().unwrap_or(RESTORED).to_owned()),
+            Stage::Blank | Stage::Founding => Some(self.waits_for.lock().as_deref().unwrap_or(EMPTY_DISK).to_owned()),
         }
     }
 
@@ -236,7 +212,7 @@ impl Participation {
     /// The sentence from [`Self::waits_for`].
     pub async fn taking_part(&self, patience: Duration) -> Result<(), String> {
         let known = async {
-            while self.is_arriving() && self.inner.waits_for.lock().is_none() {
+            while self.is_arriving() && self.waits_for.lock().is_none() {
                 Runtime::sleep(POLL_EVERY).await;
             }
         };
@@ -246,7 +222,7 @@ impl Participation {
 
     /// Sets the sentence for [`Self::waits_for`], and logs it if it changed.
     pub fn set_waits_for(&self, sentence: String) {
-        let mut known = self.inner.waits_for.lock();
+        let mut known = self.waits_for.lock();
         if known.as_ref() != Some(&sentence) {
             tracing::warn!("{sentence}");
             *known = Some(sentence);
@@ -266,7 +242,7 @@ impl Participation {
         }
         // A leader that runs an older version can't readmit members. So a joining member accepts
         // that leader's log without readmission, as older versions did.
-        if self.is_new() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
+        if self.is_new() && self.joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());
         }
@@ -281,7 +257,7 @@ impl Participation {
     /// # Errors
     /// As for [`Self::expect_takes_part`]. A founder refuses messages until its new stage is
     /// durable.
-    pub fn expect_follows(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
+    pub fn expect_follows(self: &Arc<Self>, sender: Option<&pb::Sender>) -> Result<(), Status> {
         if self.stage() == Stage::Founding {
             let participation = self.clone();
             Runtime::spawn(async move { drop(participation.take_part().await) });
@@ -295,7 +271,7 @@ impl Participation {
     /// If the member needs to be readmitted, but the snapshot is an ordinary one, or was meant for
     /// an earlier run of the member.
     pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
-        if self.is_arriving() && sent.readmits == self.inner.start {
+        if self.is_arriving() && sent.readmits == self.start {
             sent.sender.inspect(|sender| self.note_contact(sender.node));
             return Ok(true);
         }
@@ -303,9 +279,6 @@ impl Participation {
     }
 
     /// Makes the member take part. The change is durable when this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn take_part(&self) -> io::Result<()> {
         self.save(false, true).await?;
         self.set(Stage::TakesPart);
@@ -313,13 +286,10 @@ impl Participation {
     }
 
     /// Makes a restored member take part as its cluster's founder, in one durable write.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn found_restored(&self, origin: Origin) -> io::Result<()> {
         let origin = Some(origin);
-        self.inner.identity.change(|identity| (identity.origin, identity.takes_part) = (origin.clone(), true)).await?;
-        *self.inner.origin.lock() = origin;
+        self.identity.change(|identity| (identity.origin, identity.takes_part) = (origin.clone(), true)).await?;
+        *self.origin.lock() = origin;
         self.set(Stage::TakesPart);
         Ok(())
     }
@@ -327,9 +297,6 @@ impl Participation {
     /// Marks the member as founding. Call this before writing a new cluster's first entry.
     /// Otherwise a member that restarts with the entry but without the flag would take part at
     /// once. The flag is durable when this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn begin_founding(&self) -> io::Result<()> {
         self.save(true, false).await
     }
@@ -340,12 +307,12 @@ impl Participation {
     }
 
     async fn save(&self, founding: bool, takes_part: bool) -> io::Result<()> {
-        self.inner.identity.change(|identity| (identity.founding, identity.takes_part) = (founding, takes_part)).await
+        self.identity.change(|identity| (identity.founding, identity.takes_part) = (founding, takes_part)).await
     }
 
     fn set(&self, stage: Stage) {
         let unless_quarantined = |before| (before != Stage::Quarantined as i32).then_some(stage as i32);
-        let _ = self.inner.stage.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_quarantined);
+        let _ = self.stage.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_quarantined);
     }
 }
 

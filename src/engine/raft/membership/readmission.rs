@@ -21,10 +21,10 @@
 //! The proof holds for any barrier that this leader proposed after the member last started. So when
 //! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use openraft::{ServerState, type_config::alias::SnapshotOf};
+use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_core::Entry;
 #[cfg(madsim)]
@@ -35,29 +35,23 @@ use ringfence_proto::{
 };
 
 use super::{
-    participation::{Participation, Stage, stage_of},
-    replaced::sharing::Sharing,
+    participation::{Stage, stage_of},
+    parts::Parts,
 };
 use crate::{
-    admin::{Administrator, Instant},
+    admin::Instant,
     codec,
     handle::membership,
     network::{
-        forward::Forwarder,
         pool::Lane,
         snapshot::{is_large, send_snapshot},
-        transfers::{Kind, Transfers},
+        transfers::Kind,
         trouble::reason,
     },
     runtime::Runtime,
-    storage::{
-        disk_records::DiskRecords,
-        snapshots::{SnapshotFile, Snapshots},
-    },
-    types::{Addresses, LogId, Proposal, TypeConfig, Vote},
+    storage::snapshots::Snapshot,
+    types::{Addresses, LogId, Proposal, Vote},
 };
-
-type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
 /// How often the leader looks for members that don't acknowledge anything.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -68,7 +62,6 @@ const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
 /// between. It is long because each attempt may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// The failed attempts to readmit a member.
 #[derive(Clone, Copy)]
 struct Attempts {
     /// The leader's vote and the member's run id, which changes with every restart. If either
@@ -79,57 +72,40 @@ struct Attempts {
     not_before: Instant,
 }
 
-/// The parts of a node that a readmission's snapshot needs.
-pub struct SnapshotSender {
-    pub snapshots: Snapshots,
-    pub transfers: Transfers,
-    pub disks: DiskRecords,
-}
-
 /// The leader's task that readmits members with empty disks.
 pub struct Readmission {
-    /// Provides the membership and the timeouts.
-    pub administrator: Administrator,
-    /// Says whether this member takes part, and from which backup.
-    pub participation: Participation,
-    /// Sends the snapshots.
-    pub sender: SnapshotSender,
-    /// Tells the other members of a new disk.
-    pub sharing: Sharing,
-    /// Once a member has acknowledged nothing for this long, the leader asks whether it awaits
-    /// readmission.
-    pub silence: Duration,
+    pub parts: Arc<Parts>,
 }
 
 impl Readmission {
     /// Runs until the member stops.
     pub async fn run(self) {
         let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
-        while self.administrator.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
+        while self.parts.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
             let Some(vote) = self.leading_vote() else { continue };
             let check_member = |(id, addresses)| {
                 let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
                 async move { Some((id, check.await?)) }
             };
             let check = join_all(self.silent().into_iter().map(check_member));
-            let Some(checked) = self.administrator.stopping.run(check).await else { return };
+            let Some(checked) = self.parts.stopping.run(check).await else { return };
             failed = checked.into_iter().flatten().collect();
         }
     }
 
     /// Returns this member's vote if it is the leader, and isn't quarantined.
     fn leading_vote(&self) -> Option<Vote> {
-        let metrics = self.administrator.raft.server_metrics();
+        let metrics = self.parts.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let takes_part = self.participation.stage() == Stage::TakesPart;
+        let takes_part = self.parts.participation.stage() == Stage::TakesPart;
         (takes_part && metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)
     }
 
-    /// Members that haven't acknowledged anything lately.
+    /// Members that haven't acknowledged anything lately, and so may await readmission.
     fn silent(&self) -> Vec<(u64, Addresses)> {
-        let since = Instant::now().checked_sub(self.silence);
-        let heard = self.administrator.acknowledged(|sent| since.is_none_or(|since| sent >= since));
-        let members = membership(&self.administrator.raft);
+        let since = Instant::now().checked_sub(self.parts.settings.silence_max());
+        let heard = self.parts.administrator.acknowledged(|sent| since.is_none_or(|since| sent >= since));
+        let members = membership(&self.parts.raft);
         let nodes = members.nodes().filter(|(id, _)| !heard.contains(id));
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
@@ -137,11 +113,10 @@ impl Readmission {
     /// Returns the member's status if it awaits readmission: its disk is empty, or was restored
     /// from the same backup as this cluster.
     async fn awaiting(&self, id: u64, addresses: &Addresses) -> Option<StatusResponse> {
-        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
-        let status = Forwarder { pool, to: id, address: &addresses.peer, deadline }.ask_status().await.ok()?;
+        let status = self.parts.call(id, &addresses.peer).ask_status().await.ok()?;
         match stage_of(status.stage) {
             Stage::Blank => Some(status),
-            Stage::Restored if status.backup == self.participation.backup() => Some(status),
+            Stage::Restored if status.backup == self.parts.participation.backup() => Some(status),
             _ => None,
         }
     }
@@ -201,7 +176,7 @@ impl Readmission {
         // Ask again: the member may have got its former disk back, and committed the barrier.
         let status = self.awaiting(id, addresses).await.filter(|status| status.start == start);
         let disk = status.ok_or("the member has restarted, or doesn't answer")?.disk;
-        self.sharing.publish(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
+        self.parts.publish_disk(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
         self.send(id, addresses, vote, snapshot, start).await?;
         Ok(last.index)
     }
@@ -215,20 +190,20 @@ impl Readmission {
         snapshot: Snapshot,
         start: u64,
     ) -> Result<(), String> {
-        let (pool, SnapshotSender { snapshots, transfers, disks }) = (&self.administrator.pool, &self.sender);
+        let Parts { pool, transfers, admission, disk, .. } = &*self.parts;
         let client = pool.client(&addresses.peer, Lane::Bulk).map_err(|status| reason(&status))?;
         let header = SnapshotStart {
             sender: Some(pool.sender(id)),
             vote: Some(codec::vote_to(&vote)),
             readmits: start,
-            disks: disks.all(),
-            origin: self.participation.origin(),
+            disks: admission.disks.all(),
+            origin: self.parts.participation.origin(),
             ..SnapshotStart::default()
         };
         // openraft doesn't know of this transfer. If a purge passed the last entry that it has seen
         // at the member, it would send a snapshot of its own.
-        let transfer = transfers.begin(id, Kind::Readmission, snapshot.meta.last_log_id, is_large(snapshots));
-        let answered = send_snapshot(client, header, snapshots.clone(), snapshot.snapshot, pool.traffic()).await;
+        let transfer = transfers.begin(id, Kind::Readmission, snapshot.meta.last_log_id, is_large(&disk.snapshots));
+        let answered = send_snapshot(client, header, disk.snapshots.clone(), snapshot.snapshot, pool.traffic()).await;
         let answered = answered.map_err(|status| reason(&status))?;
         if answered != vote {
             return Err(format!("the member has seen a newer vote: {answered}"));
@@ -240,7 +215,7 @@ impl Readmission {
     /// Proposes an empty entry, and waits until it is committed.
     async fn barrier(&self, vote: Vote) -> Result<LogId, String> {
         let entry = Proposal::new(&Entry::default()).map_err(|error| error.to_string())?;
-        let proposed = Runtime::timeout(self.administrator.timeout, self.administrator.raft.client_write(entry)).await;
+        let proposed = Runtime::timeout(self.parts.administrator.timeout, self.parts.raft.client_write(entry)).await;
         let written = proposed.map_err(|_| "no majority of the other members answers")?;
         let barrier = written.map_err(|error| error.to_string())?.log_id;
         let of_vote = barrier.leader_id == vote.leader_id;
@@ -249,23 +224,21 @@ impl Readmission {
 
     /// Returns the newest snapshot, if it includes the entry `barrier`.
     async fn newest_with(&self, barrier: LogId) -> Result<Option<Snapshot>, String> {
-        let newest = self.administrator.raft.get_snapshot().await.map_err(|error| error.to_string())?;
+        let newest = self.parts.raft.get_snapshot().await.map_err(|error| error.to_string())?;
         Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
     }
 
     /// Returns a snapshot that covers the barrier, and has one built if necessary.
     async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
-        let raft = &self.administrator.raft;
+        let raft = &self.parts.raft;
         loop {
             if let Some(newest) = self.newest_with(barrier).await? {
                 return Ok(newest);
             }
-            self.administrator.expect_leader().map_err(|error| error.to_string())?;
+            self.parts.administrator.expect_leader().map_err(|error| error.to_string())?;
             let mut metrics = raft.data_metrics();
             raft.trigger().snapshot().await.map_err(|error| error.to_string())?;
-            let covered = async {
-                while metrics.borrow_and_update().snapshot < Some(barrier) && metrics.changed().await.is_ok() {}
-            };
+            let covered = metrics.wait_until(|now| now.snapshot >= Some(barrier));
             let _ = Runtime::timeout(SNAPSHOT_RETRY_AFTER, covered).await;
         }
     }

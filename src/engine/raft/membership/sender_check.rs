@@ -1,7 +1,7 @@
 //! Refuses messages that come from another cluster or are addressed to another member, before Raft
 //! sees them. A message can also show that this member's disk was replaced.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ringfence_consensus::AlarmKind;
 use ringfence_proto::{peer as pb, storage::DiskRecord};
@@ -19,7 +19,6 @@ use crate::{
 const ALARM_LASTS: Duration = Duration::from_secs(10);
 
 /// Checks the senders of messages.
-#[derive(Clone)]
 pub struct Admission {
     /// The cluster id that requests must carry.
     pub cluster: u64,
@@ -27,10 +26,9 @@ pub struct Admission {
     pub node: u64,
     /// The cluster's instance id, as this member has stored it.
     pub instance: InstanceId,
-    /// Says which disks were replaced.
-    pub disks: DiskRecords,
+    pub disks: Arc<DiskRecords>,
     /// Notified when a sender proves that the cluster already exists.
-    pub participation: Participation,
+    pub participation: Arc<Participation>,
     /// Used to raise an alarm when a sender belongs to another cluster instance.
     pub alarms: Alarms,
     /// Refuses entries that contradict this member's committed ones.
@@ -92,9 +90,6 @@ impl Admission {
     }
 
     /// Checks the cluster id and the node id like [`Self::check`], but accepts any instance id.
-    ///
-    /// # Errors
-    /// See [`Self::check`].
     pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
         let Self { cluster, node, .. } = self;
         let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't name its sender"))?;

@@ -4,46 +4,29 @@
 //! founders. Asking protects the cluster only if every possible majority of the current voters
 //! includes this member or another of its configured founders.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use parking_lot::Mutex;
-use ringfence_consensus::AlarmKind;
+use ringfence_consensus::{AlarmKind, Member};
 
-use super::comparison::Comparison;
+use super::parts::Parts;
 use crate::{
-    alarms::{Alarms, alarm, named},
-    handle::{Raft, membership},
+    alarms::{alarm, named},
+    handle::membership,
 };
 
-/// Checks this member's configuration against the cluster's members. Clones share their state.
-#[derive(Clone)]
-pub struct FoundingCheck {
-    /// This member's Raft instance.
-    pub raft: Raft,
-    /// Knows which members have ever been running.
-    pub comparison: Comparison,
-    /// Receives the alarm.
-    pub alarms: Alarms,
-    /// The ids in the setting `members`; empty if this member joins an existing cluster.
-    pub founders: Arc<Mutex<BTreeSet<u64>>>,
-    /// The ids in the setting `found_without`.
-    pub without: BTreeSet<u64>,
-}
-
-impl FoundingCheck {
-    /// Raises or clears the alarm.
-    pub fn review(&self) {
-        let own = *self.raft.node_id();
-        let members = membership(&self.raft);
-        let mut sets = members.get_joint_config().clone();
-        // Include learners: they are about to become voters, and the operator should be warned
-        // in advance.
-        sets.push(members.nodes().map(|(id, _)| *id).collect());
-        sets.retain(|set| !set.is_empty());
-        match danger(own, &self.founders.lock(), &self.without, &self.comparison.have_run(), &sets) {
-            Some(message) => self.alarms.raise(own, alarm(AlarmKind::UnsafeFounding, message)),
-            None => self.alarms.clear(AlarmKind::UnsafeFounding, own),
-        }
+/// Raises or clears the alarm. `founders` is empty if this member joins an existing cluster, and
+/// `have_run` has the members that were ever seen running.
+pub fn review(parts: &Parts, founders: &[Member], have_run: &BTreeSet<u64>) {
+    let (own, alarms, members) = (parts.settings.id, &parts.admission.alarms, membership(&parts.raft));
+    let mut sets = members.get_joint_config().clone();
+    // Include learners: they are about to become voters, and the operator should be warned in
+    // advance.
+    sets.push(members.nodes().map(|(id, _)| *id).collect());
+    sets.retain(|set| !set.is_empty());
+    let founders = founders.iter().map(|founder| founder.id).collect();
+    match danger(own, &founders, &parts.settings.found_without, have_run, &sets) {
+        Some(message) => alarms.raise(own, alarm(AlarmKind::UnsafeFounding, message)),
+        None => alarms.clear(AlarmKind::UnsafeFounding, own),
     }
 }
 

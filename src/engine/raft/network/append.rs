@@ -23,7 +23,7 @@ use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
-    convert,
+    convert, sockets,
     traffic::{InFlight, Traffic},
 };
 use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::TypeConfig};
@@ -31,9 +31,7 @@ use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::Type
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
     /// A dedicated connection that uses the `ringfence_link` protocol.
-    #[cfg(not(madsim))]
-    Link(Box<dyn ringfence_link::Wire>),
-    /// A gRPC call.
+    Link(sockets::LogLink),
     Grpc(pb::peer_client::PeerClient<Channel>),
 }
 
@@ -43,8 +41,7 @@ impl Transport {
         S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
     {
         match self {
-            #[cfg(not(madsim))]
-            Self::Link(wire) => Ok(super::link::log::carry(wire, messages).boxed()),
+            Self::Link(wire) => Ok(sockets::carry(wire, messages).boxed()),
             Self::Grpc(mut client) => Ok(client.stream_append(Request::new(messages)).await?.into_inner().boxed()),
         }
     }
@@ -52,16 +49,13 @@ impl Transport {
 
 /// Opens the stream and sends the requests. The returned stream of answers ends after the first
 /// error.
-///
-/// # Errors
-/// If the member can't be reached in time.
 pub async fn open<S>(
     transport: Transport,
     sender: pb::Sender,
     requests: S,
     reply_timeout: Duration,
-    traffic: Traffic,
-) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send, Status>
+    traffic: &Traffic,
+) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send + use<S>, Status>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -79,18 +73,14 @@ where
     });
     #[cfg(madsim)]
     let messages = in_order("stream", sender.to, messages);
-    let opening = transport.carry(messages);
-    let answers = match Runtime::timeout(reply_timeout, opening).await {
-        Ok(opened) => opened?,
-        Err(_) => return Err(Status::deadline_exceeded("opening the replication stream timed out")),
-    };
+    let opened = Runtime::timeout(reply_timeout, transport.carry(messages)).await;
+    let answers = opened.map_err(|_| Status::deadline_exceeded("opening the replication stream timed out"))??;
     let answers = Answers { answers, in_flight, purged, reply_timeout, deadline_timer: deadline_timer(reply_timeout) };
     Ok(futures::stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
-        match answers.next().await? {
-            Ok(answer) => Some((Ok(answer), Some(answers))),
-            Err(status) => Some((Err(status), None)),
-        }
+        let answer = answers.next().await?;
+        let rest = answer.is_ok().then_some(answers);
+        Some((answer, rest))
     }))
 }
 

@@ -11,7 +11,6 @@ use crate::{
     types::{LogEntry, LogId, TypeConfig},
 };
 
-/// Encodes an `AppendEntries` request.
 pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Option<pb::Sender>) -> pb::AppendRequest {
     pb::AppendRequest {
         sender,
@@ -74,7 +73,6 @@ pub fn conflict(log_id: LogId) -> AppendResult<TypeConfig> {
     Err(AppendError::Conflict { log_id, hint: None })
 }
 
-/// Encodes a response on the replication stream.
 pub fn stream_response_to(response: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Message;
     let result = match response {
@@ -99,7 +97,6 @@ pub fn stream_response_from(message: &pb::AppendResponse) -> Result<AppendResult
     })
 }
 
-/// Encodes a vote response.
 pub fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
     pb::VoteResponse {
         vote: Some(vote_to(&response.vote)),
@@ -109,16 +106,11 @@ pub fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse
     }
 }
 
-/// Decodes a vote response.
-///
-/// # Errors
-/// If the message has no vote.
 pub fn vote_response_from(message: &pb::VoteResponse) -> Result<VoteResponse<TypeConfig>, DecodeError> {
     let vote = vote_from(message.vote.as_ref())?;
     Ok(VoteResponse::new(vote, message.last.as_ref().map(log_id_from), message.granted))
 }
 
-/// Encodes the response to a leadership transfer.
 pub fn transfer_response_to(response: TransferLeaderResponse<TypeConfig>) -> pb::TransferLeaderResponse {
     use pb::transfer_leader_response::Result as Message;
     let result = match response {
@@ -134,10 +126,6 @@ pub fn transfer_response_to(response: TransferLeaderResponse<TypeConfig>) -> pb:
     pb::TransferLeaderResponse { result: Some(result) }
 }
 
-/// Decodes the response to a leadership transfer.
-///
-/// # Errors
-/// If the message is incomplete.
 pub fn transfer_response_from(
     message: pb::TransferLeaderResponse,
 ) -> Result<TransferLeaderResponse<TypeConfig>, DecodeError> {
@@ -155,7 +143,6 @@ pub fn transfer_response_from(
     })
 }
 
-/// Encodes a request for a membership change or leadership transfer.
 pub fn admin_to(sender: Option<pb::Sender>, admin: Admin) -> pb::AdminRequest {
     use pb::admin_request::Admin as Message;
     let force_remove = matches!(admin, Admin::Remove { force: true, .. });
@@ -172,10 +159,6 @@ pub fn admin_to(sender: Option<pb::Sender>, admin: Admin) -> pb::AdminRequest {
     pb::AdminRequest { sender, admin: Some(admin), force_remove }
 }
 
-/// Decodes a request for a membership change or leadership transfer.
-///
-/// # Errors
-/// If the message names no known operation.
 pub fn admin_from(message: pb::AdminRequest) -> Result<Admin, DecodeError> {
     use pb::admin_request::Admin as Message;
     Ok(match message.admin.ok_or(DecodeError::Missing("change of the members"))? {
@@ -191,7 +174,6 @@ pub fn admin_from(message: pb::AdminRequest) -> Result<Admin, DecodeError> {
     })
 }
 
-/// Encodes the result of an admin request.
 pub fn admin_response_to(result: Result<AdminDone, AdminError>) -> pb::AdminResponse {
     use pb::admin_response::Result as Message;
     let leader = result.as_ref().ok().and_then(|done| done.leader).unwrap_or(0);
@@ -275,12 +257,10 @@ pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, Admi
     }
 }
 
-/// Encodes a follower's leader hint.
 pub fn not_leader_to(leader: Option<u64>) -> pb::NotLeader {
     pb::NotLeader { leader: leader.unwrap_or(0) }
 }
 
-/// Decodes a follower's leader hint.
 pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
     (message.leader != 0).then_some(message.leader)
 }
@@ -288,17 +268,16 @@ pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LeaderId, Payload, Vote};
-
-    fn entry(index: u64) -> LogEntry {
-        LogEntry { log_id: LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index }, payload: Payload::Blank }
-    }
+    use crate::{
+        tests::fixtures::{blank, log_id},
+        types::Vote,
+    };
 
     fn sent(previous: Option<u64>, indexes: &[u64]) -> Result<usize, DecodeError> {
         let request = AppendEntriesRequest::<TypeConfig> {
             vote: Vote::new_committed(1, 1),
-            prev_log_id: previous.map(|index| entry(index).log_id),
-            entries: indexes.iter().copied().map(entry).collect(),
+            prev_log_id: previous.map(|index| log_id(1, index)),
+            entries: indexes.iter().map(|index| blank(log_id(1, *index))).collect(),
             leader_commit: None,
         };
         append_request_from(append_request_to(&request, None)).map(|request| request.entries.len())

@@ -3,7 +3,6 @@
 
 use std::{future::Future, time::Duration};
 
-use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError};
 use ringfence_core::{Refusal, Reply, Request};
@@ -12,21 +11,19 @@ use tonic::{Code, Response, Status};
 
 use super::{
     convert,
-    pool::{CallClient, Lane, Pool, surely_not_sent},
+    pool::{Lane, Pool, surely_not_sent},
+    sockets::{CallClient, is_tls_mismatch},
     traffic::transfer_time,
-    trouble::{is_tls_mismatch, reason},
+    trouble::{reason, sources},
+    within,
 };
-use crate::{codec, runtime::Runtime, types::Vote};
+use crate::{codec, types::Vote};
 
 /// A client for calls to one member.
 pub struct Forwarder<'a> {
-    /// The connections to the other members.
     pub pool: &'a Pool,
-    /// The member's id.
     pub to: u64,
-    /// The member's peer address.
     pub address: &'a str,
-    /// The timeout for each call.
     pub deadline: Duration,
 }
 
@@ -64,17 +61,9 @@ impl Forwarder<'_> {
         &self,
         call: impl Future<Output = Result<Response<T>, Status>> + Send,
     ) -> Result<T, ForwardError> {
-        match Runtime::timeout(self.deadline, call).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(self.failure(&status)),
-            Err(_) => Err(ForwardError::Unknown(self.at("no answer in time"))),
-        }
+        within(self.deadline, call).await.map_err(|status| self.failure(&status))
     }
 
-    /// See [`ringfence_consensus::Consensus::forward_propose`].
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn propose(
         &self,
         requests: &[Request],
@@ -99,10 +88,6 @@ impl Forwarder<'_> {
         }
     }
 
-    /// See [`ringfence_consensus::Consensus::forward_read_index`].
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn read_index(&self, vote: Option<Vote>) -> Result<u64, ForwardError> {
         let request = pb::ReadIndexRequest { sender: self.sender(), vote: vote.as_ref().map(codec::vote_to) };
         let mut client = self.call_client()?;
@@ -117,10 +102,6 @@ impl Forwarder<'_> {
         }
     }
 
-    /// See [`ringfence_consensus::Membership::forward_admin`].
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     pub async fn admin(&self, admin: Admin) -> Result<AdminDone, AdminError> {
         let request = convert::admin_to(self.sender(), admin);
         let mut client = self.client().map_err(admin_error)?;
@@ -128,19 +109,11 @@ impl Forwarder<'_> {
         convert::admin_response_from(answer)
     }
 
-    /// See [`ringfence_consensus::Membership::forward_status`].
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn status(&self) -> Result<v1::MemberStatus, ForwardError> {
         let answer = self.ask_status().await?;
         answer.status.ok_or_else(|| ForwardError::Unknown("the answer comes from a newer version".to_owned()))
     }
 
-    /// See [`ringfence_consensus::Membership::exchange`].
-    ///
-    /// # Errors
-    /// See [`ForwardError`].
     pub async fn exchange(&self, report: pb::Report) -> Result<pb::Report, ForwardError> {
         let request = pb::ExchangeRequest { sender: self.sender(), report: Some(report) };
         let mut client = self.client()?;
@@ -152,8 +125,8 @@ impl Forwarder<'_> {
     pub async fn share_disks(&self, disks: Vec<DiskRecord>) -> Option<Vec<DiskRecord>> {
         let request = pb::ShareDisksRequest { sender: self.sender(), disks };
         let mut client = self.client().ok()?;
-        match Runtime::timeout(self.deadline, ask!("forward", self.to, client.share_disks(request))).await.ok()? {
-            Ok(answer) => Some(answer.into_inner().disks),
+        match within(self.deadline, ask!("forward", self.to, client.share_disks(request))).await {
+            Ok(answer) => Some(answer.disks),
             Err(status) => (status.code() == Code::Unimplemented).then(Vec::new),
         }
     }
@@ -174,9 +147,6 @@ impl Forwarder<'_> {
     }
 
     /// Asks for the member's status, with its stage and the ids of its run and its disk.
-    ///
-    /// # Errors
-    /// [`ForwardError::Unreachable`].
     pub async fn ask_status(&self) -> Result<pb::StatusResponse, ForwardError> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client()?;
@@ -190,15 +160,14 @@ impl Forwarder<'_> {
     pub async fn wrong_server(&self) -> Option<String> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client().ok()?;
-        let asked = Runtime::timeout(self.deadline, ask!("forward", self.to, client.status(request))).await;
-        let status = asked.ok()?.err()?;
+        let status = within(self.deadline, ask!("forward", self.to, client.status(request))).await.err()?;
         is_wrong_server(&status).then(|| self.at(&reason(&status)))
     }
 }
 
 /// Whether the error comes from a server that can't be the intended member.
 fn is_wrong_server(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || is_tls_mismatch(status)
+    matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || sources(status).any(is_tls_mismatch)
 }
 
 fn admin_error(error: ForwardError) -> AdminError {

@@ -7,7 +7,6 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -27,14 +26,9 @@ pub enum Isolation {
     Removed,
 }
 
-/// Records when each leader's last entries or heartbeat arrived. Clones share their state.
-#[derive(Clone, Default)]
-pub struct LeaderContact {
-    inner: Arc<Inner>,
-}
-
+/// Records when each leader's last entries or heartbeat arrived.
 #[derive(Default)]
-struct Inner {
+pub struct LeaderContact {
     state: Mutex<State>,
     changed: Notify,
 }
@@ -53,51 +47,49 @@ impl LeaderContact {
     pub fn note(&self, leader: u64) {
         let now = Instant::now();
         let is_new = {
-            let mut state = self.inner.state.lock();
+            let mut state = self.state.lock();
             let is_another = state.last.replace((leader, now)).is_none_or(|(last, _)| last != leader);
             state.recent.insert(leader, now).is_none() || is_another
         };
         if is_new {
-            self.inner.changed.notify_waiters();
+            self.changed.notify_waiters();
         }
     }
 
-    /// Forgets which leader was heard last.
     pub fn forget(&self) {
-        self.inner.state.lock().last = None;
+        self.state.lock().last = None;
     }
 
-    /// Returns the leader that was heard last.
     pub fn last(&self) -> Option<u64> {
-        self.inner.state.lock().last.map(|(last, _)| last)
+        self.state.lock().last.map(|(last, _)| last)
     }
 
     /// Returns the leader that was heard last, and the time since its last message.
     pub fn silence(&self) -> Option<(u64, Duration)> {
-        self.inner.state.lock().last.map(|(last, at)| (last, at.elapsed()))
+        self.state.lock().last.map(|(last, at)| (last, at.elapsed()))
     }
 
     /// Returns a future that resolves at the next change. Create it before reading the state, so
     /// that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
-        self.inner.changed.notified()
+        self.changed.notified()
     }
 
     /// Wakes everything that waits for [`LeaderContact::changed`].
     pub fn wake(&self) {
-        self.inner.changed.notify_waiters();
+        self.changed.notify_waiters();
     }
 
     /// Whether this member currently receives messages from this leader.
     pub fn hears(&self, leader: u64) -> bool {
-        self.inner.state.lock().recent.contains_key(&leader)
+        self.state.lock().recent.contains_key(&leader)
     }
 
     /// Decides whether requests can go to `followed`, the leader according to raft. If so, returns
     /// that leader. Otherwise returns the reason why this member is cut off, or two `None`s during
     /// an election.
     pub fn usable(&self, followed: Option<u64>) -> (Option<u64>, Option<Isolation>) {
-        let state = self.inner.state.lock();
+        let state = self.state.lock();
         match (followed.filter(|leader| state.recent.contains_key(leader)), state.isolation) {
             (Some(leader), Some(Isolation::Unreachable(failing) | Isolation::InMinorityWith(failing)))
                 if failing == leader =>
@@ -112,11 +104,11 @@ impl LeaderContact {
     /// Forgets leaders that have been silent for `patience`. Returns the time until the next leader
     /// may have to be forgotten.
     pub fn expire(&self, patience: Duration) -> Duration {
-        let mut state = self.inner.state.lock();
+        let mut state = self.state.lock();
         let before = state.recent.len();
         state.recent.retain(|_, at| at.elapsed() < patience);
         if state.recent.len() < before {
-            self.inner.changed.notify_waiters();
+            self.changed.notify_waiters();
         }
         state.recent.values().map(|at| patience.saturating_sub(at.elapsed())).min().unwrap_or(patience)
     }
@@ -124,9 +116,9 @@ impl LeaderContact {
     /// Records why this member is cut off; `None` means that it isn't cut off. Returns whether the
     /// value changed.
     pub fn isolate(&self, isolation: Option<Isolation>) -> bool {
-        let is_change = std::mem::replace(&mut self.inner.state.lock().isolation, isolation) != isolation;
+        let is_change = std::mem::replace(&mut self.state.lock().isolation, isolation) != isolation;
         if is_change {
-            self.inner.changed.notify_waiters();
+            self.changed.notify_waiters();
         }
         is_change
     }

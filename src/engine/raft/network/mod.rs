@@ -6,11 +6,18 @@
 //! - [`traffic`] counts the bytes in flight, and silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`forward`] sends the requests that don't come from openraft.
-//! - [`pool`] keeps the connections.
+//! - [`pool`] keeps the connections, one for each [`lane`]. [`sockets`] opens them.
 //! - [`ping`] tests whether large messages pass.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
 //! - `link` implements links.
 //! - [`leader_contact`] records when a leader's message last arrived.
+
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use tonic::{Response, Status};
+
+use crate::runtime::Runtime;
 
 /// Calls a member. The simulation may drop, delay or duplicate the message.
 macro_rules! ask {
@@ -35,6 +42,7 @@ pub mod append;
 pub mod confirmations;
 pub mod convert;
 pub mod forward;
+pub mod lane;
 pub mod leader_contact;
 #[cfg(not(madsim))]
 pub mod link;
@@ -42,6 +50,8 @@ pub mod ping;
 pub mod pool;
 pub mod retry_limiter;
 pub mod snapshot;
+#[cfg_attr(madsim, path = "simulated.rs")]
+pub mod sockets;
 pub mod traffic;
 pub mod transfers;
 pub mod trouble;
@@ -52,3 +62,12 @@ pub mod trouble;
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The size of a snapshot chunk. It is smaller in simulation, where snapshots are small.
 pub const SNAPSHOT_CHUNK_BYTES: usize = if cfg!(madsim) { 1 << 11 } else { 1 << 20 };
+
+/// Awaits a member's answer for at most `limit`.
+pub async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>> + Send,
+) -> Result<T, Status> {
+    let answer = Runtime::timeout(limit, call).await.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+    Ok(answer?.into_inner())
+}

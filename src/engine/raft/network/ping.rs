@@ -9,9 +9,6 @@ use super::pool::{Lane, Pool};
 const LARGE_BYTES: usize = 10_000;
 
 /// Sends a message of this size. The caller sets the timeout.
-///
-/// # Errors
-/// If the member doesn't answer.
 pub async fn ping(pool: &Pool, to: u64, address: &str, lane: Lane, bytes: usize) -> Result<(), Status> {
     let request = PingRequest { sender: Some(pool.sender(to)), padding: vec![0; bytes].into() };
     let mut client = pool.client(address, lane)?;

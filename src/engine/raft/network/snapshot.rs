@@ -43,9 +43,9 @@ pub async fn send_snapshot(
     let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
     let start = pb::SnapshotStart { bytes, ..header };
     let start = pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Start(start)) };
-    let chunks = futures::stream::unfold(Some(Input(input)), |input: Option<Input>| async move {
-        let (input, data) = read_chunk(input?).await?;
-        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, Some(input)))
+    let chunks = futures::stream::unfold(Input(input), |input| async move {
+        let (input, data) = read_chunk(input).await?;
+        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, input))
     });
     // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
     // snapshot.

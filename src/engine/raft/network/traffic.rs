@@ -21,14 +21,9 @@ pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1000 / BYTES_PER_SECOND_MIN)
 }
 
-/// A leader's outgoing requests. Clones share their state.
-#[derive(Clone, Default)]
-pub struct Traffic {
-    inner: Arc<Inner>,
-}
-
+/// A leader's outgoing requests.
 #[derive(Default)]
-struct Inner {
+pub struct Traffic {
     streams: Mutex<Vec<(u64, Weak<InFlight>)>>,
     is_muted: AtomicBool,
     motive: Mutex<Option<(u64, Motive)>>,
@@ -46,16 +41,15 @@ pub struct Sending {
 impl Traffic {
     /// Begins a stream or a call to this member. Its requests count until the result is dropped.
     pub fn begin(&self, to: u64) -> Arc<InFlight> {
-        let (in_flight, mut streams) = (Arc::default(), self.inner.streams.lock());
+        let (in_flight, mut streams) = (Arc::default(), self.streams.lock());
         streams.retain(|(_, stream)| stream.strong_count() > 0);
         streams.push((to, Arc::downgrade(&in_flight)));
         in_flight
     }
 
-    /// Returns the bytes in flight, by member.
     pub fn sending(&self) -> BTreeMap<u64, Sending> {
         let mut all = BTreeMap::<u64, Sending>::new();
-        for (to, stream) in self.inner.streams.lock().iter().filter_map(|(to, it)| Some((*to, it.upgrade()?))) {
+        for (to, stream) in self.streams.lock().iter().filter_map(|(to, it)| Some((*to, it.upgrade()?))) {
             let sending = all.entry(to).or_default();
             sending.largest_bytes =
                 stream.requests.lock().iter().fold(sending.largest_bytes, |most, it| most.max(it.1));
@@ -66,22 +60,22 @@ impl Traffic {
 
     /// Stops or resumes heartbeats and new replication streams. Open streams go on.
     pub fn set_muted(&self, is_muted: bool) {
-        self.inner.is_muted.store(is_muted, Ordering::Relaxed);
+        self.is_muted.store(is_muted, Ordering::Relaxed);
     }
 
     /// Whether this leader lets the others hold an election.
     pub fn is_muted(&self) -> bool {
-        self.inner.is_muted.load(Ordering::Relaxed)
+        self.is_muted.load(Ordering::Relaxed)
     }
 
     /// Records the term in which this member gives up leading, and why.
     pub fn set_motive(&self, motive: Option<(u64, Motive)>) {
-        *self.inner.motive.lock() = motive;
+        *self.motive.lock() = motive;
     }
 
     /// The last term in which this member gave up leading, and why.
     pub fn motive(&self) -> Option<(u64, Motive)> {
-        *self.inner.motive.lock()
+        *self.motive.lock()
     }
 }
 
@@ -95,7 +89,6 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// Records a request of this size.
     pub fn add(&self, bytes: usize) {
         self.requests.lock().push_back((Instant::now(), bytes));
     }

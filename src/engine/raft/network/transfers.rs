@@ -38,7 +38,6 @@ struct Inner {
     sending: BTreeMap<(u64, Kind), u64>,
     /// The members that have installed a snapshot, and haven't caught up yet.
     receivers: BTreeMap<u64, Receiver>,
-    /// The members whose last readmission failed.
     failed: BTreeSet<u64>,
 }
 
@@ -126,13 +125,13 @@ impl Drop for Transfer {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::LeaderId;
+    use crate::tests::fixtures::log_id;
 
     fn id(index: u64) -> Option<LogId> {
-        Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index })
+        Some(log_id(1, index))
     }
 
     fn vote(term: u64) -> Vote {

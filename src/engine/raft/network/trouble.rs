@@ -10,6 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
+use super::sockets::tls_failure;
+
 /// How long a failure must last before it is logged. The member may be restarting, or starting
 /// later than the others.
 const LOG_AFTER: Duration = Duration::from_secs(5);
@@ -19,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// Explains why a call to a member failed. Transports often leave the status message empty, and put
 /// the cause at the end of the error's source chain.
 pub fn reason(status: &Status) -> String {
-    if let Some(why) = of_tls(status) {
+    if let Some(why) = tls_failure(&sources(status).collect::<Vec<_>>(), of_system) {
         return why;
     }
     if let Some(error) = sources(status).filter_map(|error| error.downcast_ref::<io::Error>()).last() {
@@ -42,44 +44,9 @@ pub fn reason(status: &Status) -> String {
     }
 }
 
-fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
+/// Returns the chain of errors that caused this status.
+pub fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (*error).source())
-}
-
-/// Whether a server answered, but TLS doesn't match: only one side uses it, or the certificate
-/// isn't trusted.
-#[cfg(not(madsim))]
-pub fn is_tls_mismatch(status: &Status) -> bool {
-    use ringfence_tls::{ConnectFailure, TLS_ALONE};
-    sources(status).any(|error| {
-        matches!(error.downcast_ref(), Some(ConnectFailure::Untrusted(_))) || error.to_string().contains(TLS_ALONE)
-    })
-}
-
-/// There is no TLS in simulation.
-#[cfg(madsim)]
-pub fn is_tls_mismatch(_status: &Status) -> bool {
-    false
-}
-
-#[cfg(not(madsim))]
-fn of_tls(status: &Status) -> Option<String> {
-    use ringfence_tls::{ConnectFailure, TLS_ALONE};
-    match sources(status).find_map(|error| error.downcast_ref::<ConnectFailure>()) {
-        Some(ConnectFailure::Untrusted(why) | ConnectFailure::Broken(why)) => Some(why.clone()),
-        Some(ConnectFailure::Unreachable(error)) => Some(of_system(error)),
-        // Search the source chain for the transport's own error. A status that the member itself
-        // returned has no source, so it never matches.
-        None => sources(status).any(|error| error.to_string().contains(TLS_ALONE)).then(|| {
-            format!("{TLS_ALONE}, and this node has none for members: set peer_tls_cert, peer_tls_key and peer_tls_ca, or name the right port")
-        }),
-    }
-}
-
-/// There is no TLS in simulation.
-#[cfg(madsim)]
-fn of_tls(_status: &Status) -> Option<String> {
-    None
 }
 
 fn of_system(error: &io::Error) -> String {
@@ -134,7 +101,7 @@ impl Troubles {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use std::sync::Arc;
 

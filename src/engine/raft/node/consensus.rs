@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, future::Future, time::Duration};
 use openraft::{
     ServerState,
     errors::{ClientWriteError, RaftError},
+    raft::ClientWriteResponse,
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{
@@ -20,8 +21,8 @@ use ringfence_proto::{
 use super::Node;
 use crate::{
     admin::Administrator,
-    handle::peer_address,
-    membership::participation::Stage,
+    handle::{matched, peer_address},
+    membership::{participation::Stage, unsafe_founding},
     network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
     runtime::Runtime,
     types::Proposal,
@@ -30,25 +31,25 @@ use crate::{
 #[ringfence_async_impl::async_impl]
 impl Consensus for Node {
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
-        if self.inner.stopping.is_stopping() || self.inner.failure.message().is_some() {
+        if self.parts.stopping.is_stopping() || self.failure.message().is_some() {
             return Err(ProposeError::Stopped);
         }
         let leadership = self.leadership();
         if !leadership.is_me {
             return Err(ProposeError::NotLeader { leader: leadership.leader });
         }
+        #[cfg(madsim)]
+        ringfence_probes::hooks::stamped(leadership.term, entry.clock_ms);
         // This fails only if the codec can't decode its own output. The entry isn't in the log yet,
         // so the failure changes nothing.
         let proposal = Proposal::new(&entry).map_err(|error| {
             tracing::error!(%error, "an entry can't be read back");
             ProposeError::Stopped
         })?;
-        match self.by_quorum(proposal.bytes.len(), self.inner.raft.client_write(proposal)).await {
-            Some(Ok(applied)) => Ok(Proposed {
-                index: applied.log_id.index,
-                term: applied.log_id.leader_id.term,
-                replies: applied.data.replies,
-            }),
+        match self.by_quorum(proposal.bytes.len(), self.parts.raft.client_write(proposal)).await {
+            Some(Ok(ClientWriteResponse { log_id, data: replies, .. })) => {
+                Ok(Proposed { index: log_id.index, term: log_id.leader_id.term, replies })
+            }
             Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::NotLeader { leader: forward.leader_id })
             }
@@ -57,15 +58,19 @@ impl Consensus for Node {
     }
 
     async fn read_index(&self) -> Result<u64, ReadIndexError> {
-        let administrator = &self.inner.administrator;
+        let administrator = &self.parts.administrator;
         let confirmed = async {
             #[cfg(madsim)]
             ringfence_probes::plant!(OldAnswerConfirms => return administrator.openrafts_read_index().await);
             let Administrator { raft, pool, patience, .. } = administrator;
             Unconfirmed::take(raft).await?.read_index(raft, pool, *patience).await
         };
+        #[cfg(madsim)]
+        let began = tokio::time::Instant::now();
         let index = self.by_quorum(0, confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
-        self.inner.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
+        #[cfg(madsim)]
+        ringfence_probes::hooks::confirmed(index, began.elapsed());
+        self.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
     }
 
     async fn forward_propose(
@@ -81,36 +86,34 @@ impl Consensus for Node {
 
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError> {
         let address = self.address(to)?;
-        let vote = self.inner.log.vote().filter(|_| !self.is_apart());
+        let vote = self.parts.disk.log.vote().filter(|_| !self.is_apart());
         let index = self.forwarder(to, &address, deadline).read_index(vote).await?;
-        let is_allowed = self.inner.comparison.allows_read(index).await;
-        is_allowed
-            .then_some(index)
-            .ok_or_else(|| ForwardError::Unreachable("this member's state may differ".to_owned()))
+        let differs = || ForwardError::Unreachable("this member's state may differ".to_owned());
+        self.comparison.allows_read(index).await.then_some(index).ok_or_else(differs)
     }
 
     fn leadership(&self) -> Leadership {
-        let (eligibility, metrics) = (&self.inner.eligibility, self.inner.raft.server_metrics());
+        let (eligibility, metrics) = (&self.parts.eligibility, self.parts.raft.server_metrics());
         let metrics = metrics.borrow_watched();
         let term = metrics.vote.leader_id.term;
-        if self.inner.participation.stage() == Stage::Quarantined {
+        if self.parts.participation.stage() == Stage::Quarantined {
             return Leadership { term, leader: None, is_me: false, cut_off: true };
         }
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
             let (leader, isolation) =
-                self.inner.heard.usable(eligibility.leader_heard_during_stall().or(metrics.current_leader));
+                eligibility.heard.usable(eligibility.leader_heard_during_stall().or(metrics.current_leader));
             return Leadership { term, leader, is_me: false, cut_off: isolation.is_some() };
         }
         // A lone founder needs no votes, so raft may elect it before it takes part.
         let is_early = self.is_apart() && metrics.membership_config.voter_ids().eq([metrics.id]);
         let is_me = eligibility.may_lead() && !is_early;
         let leader =
-            if is_me { Some(metrics.id) } else { self.inner.heard.usable(eligibility.leader_heard_during_stall()).0 };
+            if is_me { Some(metrics.id) } else { eligibility.heard.usable(eligibility.leader_heard_during_stall()).0 };
         Leadership { term, leader, is_me, cut_off: eligibility.is_cut_off() }
     }
 
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
-        let mut metrics = self.inner.raft.server_metrics();
+        let mut metrics = self.parts.raft.server_metrics();
         loop {
             // Mark the metrics as seen before comparing the leadership with `seen`. A change right
             // after the comparison then still ends the wait.
@@ -118,7 +121,7 @@ impl Consensus for Node {
             let another = || Some(self.leadership()).filter(|now| now != seen);
             tokio::select! {
                 biased;
-                now = self.inner.eligibility.until(another) => return now,
+                now = self.parts.eligibility.until(another) => return now,
                 changed = metrics.changed() => if changed.is_err() {
                     std::future::pending::<()>().await;
                 },
@@ -127,69 +130,73 @@ impl Consensus for Node {
     }
 
     fn is_apart(&self) -> bool {
-        self.inner.participation.stage() != Stage::TakesPart
+        self.parts.participation.stage() != Stage::TakesPart
     }
 
     async fn takes_part(&self) -> Result<(), String> {
-        self.inner.participation.taking_part(self.inner.settings.quorum_timeout).await
+        self.parts.participation.taking_part(self.parts.settings.quorum_timeout).await
     }
 
     fn differs(&self) -> bool {
-        self.inner.comparison.differs()
+        self.comparison.differs()
     }
 
     async fn held_up(&self) {
-        self.inner.eligibility.held_up().await;
+        self.parts.eligibility.held_up().await;
     }
 }
 
 #[ringfence_async_impl::async_impl]
 impl Membership for Node {
     fn status(&self) -> NodeStatus {
-        let (alarms, leader) = (self.alarms(), self.leadership().leader);
+        // Update this alarm first, so that the very next status reflects a membership change.
+        unsafe_founding::review(&self.parts, self.meeting.founders(), &self.comparison.have_run());
+        let (alarms, leader) = (self.parts.admission.alarms.list(), self.leadership().leader);
         let (unreached, links) = {
-            let table = self.inner.eligibility.table().lock();
+            let table = self.parts.eligibility.table.lock();
             (table.unreached(), table.links())
         };
-        let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
+        let (server, data) = (self.parts.raft.server_metrics(), self.parts.raft.data_metrics());
         let (server, data) = (server.borrow_watched(), data.borrow_watched());
+        let last_log = data.last_log.map_or(0, |id| id.index);
+        let others = matched(&data).into_iter().filter(|(id, _)| *id != server.id);
         NodeStatus {
             id: server.id,
             term: server.vote.leader_id.term,
             leader,
-            last_log: data.last_log.map_or(0, |id| id.index),
+            last_log,
             committed: data.local_committed.map_or(0, |id| id.index),
             applied: data.last_applied.map_or(0, |id| id.index),
             purged: data.purged.map_or(0, |id| id.index),
             snapshot: data.snapshot.map_or(0, |id| id.index),
-            disk_bytes: self.inner.log.disk_bytes() + self.inner.snapshots.disk_bytes(),
-            disk_free_bytes: self.inner.free_space.free_bytes(),
-            disk_full: self.inner.free_space.is_full(),
-            disk_stalled: self.inner.stall.is_unsteady(),
-            waits_for: self.inner.participation.waits_for(),
-            lags: self.lags(server.id, data.last_log.map_or(0, |id| id.index)),
+            disk_bytes: self.parts.disk.log.disk_bytes() + self.parts.disk.snapshots.disk_bytes(),
+            disk_free_bytes: self.parts.disk.free_space.free_bytes(),
+            disk_full: self.parts.disk.free_space.is_full(),
+            disk_stalled: self.parts.disk.stall.is_unsteady(),
+            waits_for: self.parts.participation.waits_for(),
+            lags: others.map(|(id, has)| (id, last_log.saturating_sub(has))).collect(),
             alarms,
-            removed: self.inner.heard.usable(leader).1 == Some(Isolation::Removed),
+            removed: self.parts.eligibility.heard.usable(leader).1 == Some(Isolation::Removed),
             unreached,
             links,
-            sync_us: self.inner.stall.sync_us(),
+            sync_us: self.parts.disk.stall.sync_us(),
         }
     }
 
     fn members(&self) -> Vec<Member> {
-        self.inner.administrator.members()
+        self.parts.administrator.members()
     }
 
     fn founders(&self) -> Vec<Member> {
-        self.inner.meeting.founders().to_vec()
+        self.meeting.founders().to_vec()
     }
 
     fn level(&self) -> u32 {
-        self.inner.settings.level
+        self.parts.settings.level
     }
 
     async fn admin(&self, admin: Admin) -> Result<AdminDone, AdminError> {
-        self.inner.administrator.admin(admin).await
+        self.parts.administrator.admin(admin).await
     }
 
     async fn forward_admin(&self, to: u64, admin: Admin, deadline: Duration) -> Result<AdminDone, AdminError> {
@@ -198,17 +205,17 @@ impl Membership for Node {
     }
 
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError> {
-        let founder = self.inner.meeting.founders().iter().find(|founder| founder.id == to);
+        let founder = self.meeting.founders().iter().find(|founder| founder.id == to);
         let address = self.address(to).or_else(|error| founder.map(|it| it.peer_address.clone()).ok_or(error))?;
         self.forwarder(to, &address, deadline).status().await
     }
 
     fn peers(&self) -> BTreeMap<u64, Result<v1::MemberStatus, String>> {
-        self.inner.eligibility.table().lock().statuses()
+        self.parts.eligibility.table.lock().statuses()
     }
 
     fn gave_way(&self) -> Option<(u64, Motive)> {
-        self.inner.pool.traffic().motive()
+        self.parts.pool.traffic().motive()
     }
 
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {
@@ -217,34 +224,27 @@ impl Membership for Node {
     }
 
     fn leader_heard(&self) -> Option<(u64, Duration)> {
-        self.inner.heard.silence()
+        self.parts.eligibility.heard.silence()
     }
 }
 
 impl Node {
-    fn lags(&self, own: u64, last: u64) -> BTreeMap<u64, u64> {
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != own);
-        others.map(|(id, has)| (*id, last.saturating_sub(has.as_ref().map_or(0, |has| has.index)))).collect()
-    }
-
     /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or as soon as this
     /// node learns that it has lost its quorum.
     async fn by_quorum<T>(&self, bytes: usize, call: impl Future<Output = T> + Send) -> Option<T> {
         tokio::select! {
             biased;
-            answered = Runtime::timeout(self.inner.settings.quorum_timeout + transfer_time(bytes), call) => answered.ok(),
-            () = self.inner.eligibility.cut_off() => None,
+            answered = Runtime::timeout(self.parts.settings.quorum_timeout + transfer_time(bytes), call) => answered.ok(),
+            () = self.parts.eligibility.cut_off() => None,
         }
     }
 
     fn forwarder<'a>(&'a self, to: u64, address: &'a str, deadline: Duration) -> Forwarder<'a> {
-        Forwarder { pool: &self.inner.pool, to, address, deadline }
+        Forwarder { pool: &self.parts.pool, to, address, deadline }
     }
 
     fn address(&self, to: u64) -> Result<String, ForwardError> {
-        peer_address(&self.inner.raft, to)
+        peer_address(&self.parts.raft, to)
             .ok_or_else(|| ForwardError::Unreachable(format!("node {to} is not a member")))
     }
 }

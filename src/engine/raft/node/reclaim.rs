@@ -9,16 +9,15 @@ use std::{io, sync::Arc, time::Duration};
 
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_core::query::Stats;
-use ringfence_replica::{Replica, Stopping, blocking};
+use ringfence_replica::{Replica, blocking};
 
 use crate::{
     DataPlace, NodeSettings,
     handle::Raft,
+    membership::parts::Parts,
     runtime::Runtime,
     storage::{
         disk::{self, Disk},
-        free_space::FreeSpace,
-        log_store::LogStore,
         snapshots::{Snapshots, files::RealFiles},
     },
 };
@@ -54,18 +53,18 @@ pub fn while_stopped(settings: &NodeSettings) {
 }
 
 /// Starts the task, which runs until the node stops.
-pub(crate) fn start(disk: &Disk, raft: Raft, replica: Arc<Replica>, stopping: Stopping) {
-    let (log, snapshots, space) = (disk.log.clone(), disk.snapshots.clone(), disk.free_space.clone());
-    let reclaimer = Reclaimer { raft, replica, log, snapshots, space };
-    Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
+pub(crate) fn start(parts: &Parts, replica: Arc<Replica>) {
+    if parts.disk.free_space.is_bounded() {
+        let reclaimer = Reclaimer { raft: parts.raft.clone(), disk: parts.disk.clone(), replica };
+        let stopping = parts.stopping.clone();
+        Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
+    }
 }
 
 struct Reclaimer {
     raft: Raft,
+    disk: Disk,
     replica: Arc<Replica>,
-    log: LogStore,
-    snapshots: Snapshots,
-    space: FreeSpace,
 }
 
 impl Reclaimer {
@@ -75,15 +74,15 @@ impl Reclaimer {
             if !self.is_due().await {
                 continue;
             }
-            let (log_bytes, free_before) = (self.log.disk_bytes(), self.space.free_bytes());
+            let (log_bytes, free_before) = (self.disk.log.disk_bytes(), self.disk.free_space.free_bytes());
             if let Err(error) = self.round().await {
                 tracing::warn!(%error, "this member can't free its own disk space");
             }
-            let free = self.space.refresh().await;
+            let free = self.disk.free_space.refresh().await;
             if free > free_before {
                 tracing::info!(free_before, free, "disk space is short, so this member trimmed its log and snapshots");
             }
-            if self.log.disk_bytes() >= log_bytes && self.is_due().await {
+            if self.disk.log.disk_bytes() >= log_bytes && self.is_due().await {
                 Runtime::sleep(RETRY_PAUSE).await;
             }
         }
@@ -94,40 +93,41 @@ impl Reclaimer {
     }
 
     async fn is_due(&self) -> bool {
-        if self.space.is_full() {
-            return self.log.disk_bytes() > LOG_BYTES_MIN || self.snapshots.read_previous_covered().await.is_some();
+        if self.disk.free_space.is_full() {
+            return self.disk.log.disk_bytes() > LOG_BYTES_MIN
+                || self.disk.snapshots.read_previous_covered().await.is_some();
         }
-        !self.space.holds(self.state_bytes()) && self.log.disk_bytes() > LOG_BYTES_EARLY
+        !self.disk.free_space.holds(self.state_bytes()) && self.disk.log.disk_bytes() > LOG_BYTES_EARLY
     }
 
     async fn round(&self) -> io::Result<()> {
         // Make room for the new snapshot first.
         self.keep_one_snapshot().await?;
-        self.space.refresh().await;
-        self.space.lend_reserve(true);
+        self.disk.free_space.refresh().await;
+        self.disk.free_space.lend_reserve(true);
         self.snapshot().await;
-        self.space.lend_reserve(false);
+        self.disk.free_space.lend_reserve(false);
         if let Some(covered) = self.keep_one_snapshot().await? {
-            self.log.keep_above(covered);
+            self.disk.log.keep_above(covered);
             if !self.purge(covered).await? {
                 // A member that falls ever further behind would delay the purge for ever.
-                self.log.stop_sending_up_to(covered);
+                self.disk.log.stop_sending_up_to(covered);
                 self.purge(covered).await?;
             }
         }
-        self.log.shrink(self.space.refresh().await).await
+        self.disk.log.shrink(self.disk.free_space.refresh().await).await
     }
 
     /// Returns whether the purge was done in time.
     async fn purge(&self, last: u64) -> io::Result<bool> {
-        let is_purged = || self.log.purged() >= Some(last);
+        let is_purged = || self.disk.log.purged() >= Some(last);
         self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
         wait_for(is_purged).await;
         Ok(is_purged())
     }
 
     async fn keep_one_snapshot(&self) -> io::Result<Option<u64>> {
-        let snapshots = self.snapshots.clone();
+        let snapshots = self.disk.snapshots.clone();
         blocking(move || snapshots.keep_only_newest()).await?
     }
 
@@ -137,7 +137,7 @@ impl Reclaimer {
         let before = newest();
         let applied = self.raft.data_metrics().borrow_watched().last_applied;
         if before < applied
-            && self.space.holds_snapshot(self.state_bytes())
+            && self.disk.free_space.holds_snapshot(self.state_bytes())
             && self.raft.trigger().snapshot().await.is_ok()
         {
             wait_for(|| newest() > before).await;

@@ -38,28 +38,14 @@ const QUARANTINE: &str = "move the directory away, and start the member with an 
 /// The reason why the check couldn't run. The error's message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    /// The path isn't a data directory.
     #[error("{path} is not the data directory of a member: {what}; pass the directory that is set as data_dir", path = .path.display())]
-    NotData {
-        /// The path to check.
-        path: PathBuf,
-        /// The part of a data directory that is missing.
-        what: String,
-    },
-    /// A running server has the directory open.
+    NotData { path: PathBuf, what: String },
     #[error(transparent)]
     InUse(StartError),
-    /// This user may not read the directory.
     #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
     Denied(PathBuf),
-    /// A file can't be read, or the log can't be copied.
     #[error("{path}: {error}; check that it may be read, and that there is space for the copy (set TMPDIR to use another directory)", path = .path.display())]
-    Io {
-        /// The file that caused the error.
-        path: PathBuf,
-        /// The operating system's error.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
 }
 
 impl CheckError {
@@ -71,10 +57,8 @@ impl CheckError {
     }
 }
 
-/// Damage that the check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The file.
     pub file: PathBuf,
     /// A description of the damage, with its index or byte offset.
     pub what: String,
@@ -85,19 +69,15 @@ pub struct Damage {
 /// An intact snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The file's name.
     pub name: String,
     /// The index of the last entry that the snapshot covers.
     pub index: u64,
-    /// The revision of the snapshot's state.
     pub revision: u64,
-    /// The number of keys in the snapshot.
     pub keys: u64,
     /// The file's size in bytes.
     pub bytes: u64,
 }
 
-/// The result of a check.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The directory holds no data yet: the very first start was interrupted, and the next start
@@ -109,7 +89,6 @@ pub struct Report {
     pub node: u64,
     /// The size of the log's temporary copy, in bytes.
     pub copied_bytes: u64,
-    /// The number of entries in the log.
     pub entries: u64,
     /// The index of the last entry, even if it was purged; 0 if there is none.
     pub last_index: u64,
@@ -125,7 +104,6 @@ pub struct Report {
     /// Whether the member is quarantined. If so, a server starts on this directory, but neither
     /// serves clients nor votes.
     pub quarantined: bool,
-    /// The damage found.
     pub damage: Vec<Damage>,
 }
 
@@ -140,9 +118,7 @@ pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
     examine(directory, copies).map(|examined| examined.report)
 }
 
-/// A checked directory.
 pub(crate) struct Examined {
-    /// The result.
     pub report: Report,
     /// The open copy of the log; `None` if the log is damaged.
     pub log: Option<DiskEngine>,
@@ -214,10 +190,8 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
 /// Checks that no member's files lie below or above a directory that holds no data itself.
 fn expect_in_place(directory: &Path) -> Result<(), CheckError> {
     let Some(found) = misplaced::member_data(directory) else { return Ok(()) };
-    Err(CheckError::NotData {
-        path: directory.to_owned(),
-        what: format!("a member's files are in {}", found.display()),
-    })
+    let what = format!("a member's files are in {}", found.display());
+    Err(CheckError::NotData { path: directory.to_owned(), what })
 }
 
 /// Converts an error about the log's temporary copy into a `Flaw` that names the original file

@@ -38,9 +38,6 @@ const UNFINISHED: &str = "readdress.tmp";
 
 /// Gives the `listed` members their addresses in the directory of the member with these settings.
 /// Returns all members that the directory knows. This call blocks.
-///
-/// # Errors
-/// See [`StartError`].
 pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Result<Vec<Member>, StartError> {
     let at = |error| disk::start_error(path, error);
     if !path.join("log").try_exists().map_err(at)? {

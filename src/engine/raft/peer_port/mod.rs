@@ -1,6 +1,6 @@
 //! The port on which this member answers the others.
 
-#[cfg(not(madsim))]
-pub mod links;
 pub mod listen;
 pub mod service;
+#[cfg_attr(madsim, path = "simulated.rs")]
+pub mod sockets;

@@ -3,76 +3,34 @@
 use std::{io, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt};
-use openraft::{
-    raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest},
-    type_config::alias::SnapshotOf,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest};
 use openraft_rt::WatchReceiver;
 use parking_lot::Mutex;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
 use ringfence_proto::{peer as pb, storage};
-use ringfence_replica::Stopping;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    admin::Administrator,
     codec::{self, DecodeError},
-    handle::Raft,
-    leadership::eligibility::Eligibility,
-    membership::{comparison::Comparison, participation::Participation, restored::meeting::Meeting},
+    leadership::dead_leader::DeadLeaderDetector,
+    membership::{comparison::Comparison, parts::Parts, restored::meeting::Meeting},
+    network::{confirmations::Unconfirmed, convert},
     runtime::bulky::Bulky,
-    storage::{
-        free_space::FreeSpace,
-        log_store::LogStore,
-        snapshots::{SnapshotFile, Snapshots, Unfinished},
-    },
+    storage::snapshots::{Snapshot, Snapshots, Unfinished},
     types::{TypeConfig, Vote},
 };
-use crate::{
-    leadership::dead_leader::DeadLeaderDetector,
-    membership::sender_check::Admission,
-    network::{confirmations::Unconfirmed, convert, leader_contact::LeaderContact},
-};
 
-type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
-
-/// Handles requests from other members.
+/// Handles requests from other members. It refuses all Raft messages until this member takes part,
+/// and those that need space while the disk is full.
 pub struct PeerService {
-    /// Checks each request's sender.
-    pub admission: Admission,
-    /// Answers questions about the state's hash.
-    pub comparison: Comparison,
-    /// Answers restored members.
-    pub meeting: Meeting,
-    /// Tracks whether this member takes part in Raft. Until it does, the service refuses all Raft
-    /// messages.
-    pub participation: Participation,
-    /// This member's Raft instance.
-    pub raft: Raft,
-    /// Knows this member's vote.
-    pub log: LogStore,
-    /// How much this member should lead.
-    pub leader_priority: u32,
-    /// Stores received snapshots.
-    pub snapshots: Snapshots,
-    /// Tracks the free disk space. While the disk is full, the member refuses requests that need
-    /// space.
-    pub free_space: FreeSpace,
-    /// Whether this member may be elected.
-    pub eligibility: Eligibility,
-    /// Handles membership changes and leadership transfers.
-    pub administrator: Administrator,
-    /// Handles forwarded requests.
+    pub parts: Arc<Parts>,
+    pub comparison: Arc<Comparison>,
+    pub meeting: Arc<Meeting>,
     pub forwards: Arc<dyn Forwards>,
     /// The service notifies this detector when the leader's stream breaks.
-    pub dead_leader: DeadLeaderDetector,
-    /// Records each message from a leader.
-    pub heard: LeaderContact,
-    /// The stop signal, which ends the streams.
-    pub stopping: Stopping,
+    pub dead_leader: Arc<DeadLeaderDetector>,
 }
 
-/// The responses on a replication stream.
 pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
 
 impl PeerService {
@@ -80,20 +38,21 @@ impl PeerService {
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, Status> {
-        let committed = self.raft.data_metrics().borrow_watched().local_committed;
-        self.admission.foreign_history.check(&mut request, committed)?;
-        self.raft.append_entries(request).await.map_err(unavailable)
+        let committed = self.parts.raft.data_metrics().borrow_watched().local_committed;
+        self.parts.admission.foreign_history.check(&mut request, committed)?;
+        self.parts.raft.append_entries(request).await.map_err(unavailable)
     }
 
     /// Returns a read index if this leader and the request's sender are a majority.
     async fn index_confirmed_by(&self, request: &pb::ReadIndexRequest) -> Option<u64> {
         let (sender, vote) = (request.sender?, codec::vote_from(request.vote.as_ref()).ok()?);
         // A replaced disk doesn't know the votes that its member has granted since.
-        let has_other_disk = self.admission.disks.of(sender.node).is_some_and(|newest| newest.disk != sender.disk);
-        if has_other_disk || self.admission.may_be_foreign(&sender) {
+        let has_other_disk =
+            self.parts.admission.disks.of(sender.node).is_some_and(|newest| newest.disk != sender.disk);
+        if has_other_disk || self.parts.admission.may_be_foreign(&sender) {
             return None;
         }
-        let index = Unconfirmed::take(&self.raft).await.ok()?.confirmed_by(sender.node, &vote)?;
+        let index = Unconfirmed::take(&self.parts.raft).await.ok()?.confirmed_by(sender.node, &vote)?;
         self.comparison.allows_read(index).await.then_some(index)
     }
 
@@ -114,29 +73,29 @@ impl PeerService {
         if self.append_entries(heartbeat).await?.is_ok() {
             return Ok(vote);
         }
-        Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
+        Ok(self.parts.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
     }
 
     /// Installs the snapshot that readmits this member, which then takes part.
     async fn enter(&self, start: pb::SnapshotStart, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
-        let _entering = self.participation.entering().await;
+        let _entering = self.parts.participation.entering().await;
         // This member may have entered a cluster while the snapshot arrived.
-        self.admission.check(start.sender.as_ref())?;
-        if !self.participation.expect_readmission(&start)? {
+        self.parts.admission.check(start.sender.as_ref())?;
+        if !self.parts.participation.expect_readmission(&start)? {
             return self.install(vote, snapshot).await;
         }
         // Store these first, because a member that restarts with the snapshot takes part.
-        let disks = &self.admission.disks;
+        let disks = &self.parts.admission.disks;
         disks.adopt(&start.disks);
-        disks.store().await.map_err(|error| disk(&error))?;
-        self.participation.set_origin(start.origin).await.map_err(|error| disk(&error))?;
+        disks.store().await.map_err(disk)?;
+        self.parts.participation.set_origin(start.origin).await.map_err(disk)?;
         let answer = self.install(vote, snapshot).await?;
         // Raft syncs the leader's vote before it installs the snapshot, so both are durable, and
         // the member may take part.
         if answer == vote {
             disks.record_own().await;
-            disks.store().await.map_err(|error| disk(&error))?;
-            self.participation.take_part().await.map_err(|error| disk(&error))?;
+            disks.store().await.map_err(disk)?;
+            self.parts.participation.take_part().await.map_err(disk)?;
             tracing::info!("the leader's snapshot is installed; this member takes part");
         }
         Ok(answer)
@@ -148,30 +107,29 @@ impl PeerService {
         &self,
         messages: impl Stream<Item = Result<pb::AppendRequest, Status>> + Send + 'static,
     ) -> AppendAnswers {
-        let (admission, metrics) = (self.admission.clone(), self.raft.data_metrics());
+        let (parts, metrics) = (self.parts.clone(), self.parts.raft.data_metrics());
         let refused: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal = refused.clone();
         let mut breaking = StreamEndGuard { leader: None, dead_leader: self.dead_leader.clone() };
-        let heard = self.heard.clone();
-        let (free_space, participation) = (self.free_space.clone(), self.participation.clone());
         let convert = move |message: pb::AppendRequest| {
+            let Parts { admission, participation, eligibility, disk, .. } = &*parts;
             admission.check(message.sender.as_ref())?;
             participation.expect_follows(message.sender.as_ref())?;
             let leader = message.sender.map(|sender| sender.node);
             breaking.is_of(leader);
-            leader.inspect(|leader| heard.note(*leader));
-            expect_space(!free_space.is_full() || message.records.is_empty())?;
-            let mut request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
+            leader.inspect(|leader| eligibility.heard.note(*leader));
+            expect_space(!disk.free_space.is_full() || message.records.is_empty())?;
+            let mut request = convert::append_request_from(message).map_err(invalid)?;
             let committed = metrics.borrow_watched().local_committed;
             admission.foreign_history.check(&mut request, committed)?;
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self.raft.stream_append(requests);
+        let answers = self.parts.raft.stream_append(requests);
         let answers = answers.map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
         let last_word = futures::stream::once(async move { refused.lock().take() });
         let answers = answers.chain(last_word.filter_map(|refused| async move { refused.map(Err) }));
-        let stopping = self.stopping.clone();
+        let stopping = self.parts.stopping.clone();
         Box::pin(answers.take_until(async move { stopping.wait().await }))
     }
 }
@@ -189,14 +147,16 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
         let message = request.into_inner();
-        self.admission.check(message.sender.as_ref())?;
-        self.participation.expect_follows(message.sender.as_ref())?;
-        if message.confirms_read && self.log.vote().is_some_and(|own| message.vote == Some(codec::vote_to(&own))) {
+        self.parts.admission.check(message.sender.as_ref())?;
+        self.parts.participation.expect_follows(message.sender.as_ref())?;
+        if message.confirms_read
+            && self.parts.disk.log.vote().is_some_and(|own| message.vote == Some(codec::vote_to(&own)))
+        {
             return Ok(Response::new(convert::accepted()));
         }
-        message.sender.inspect(|sender| self.heard.note(sender.node));
-        expect_space(!self.free_space.is_full() || message.records.is_empty())?;
-        let request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
+        message.sender.inspect(|sender| self.parts.eligibility.heard.note(sender.node));
+        expect_space(!self.parts.disk.free_space.is_full() || message.records.is_empty())?;
+        let request = convert::append_request_from(message).map_err(invalid)?;
         let last = convert::last_of(&request);
         Ok(Response::new(match self.append_entries(request).await? {
             Ok(reached) if reached == last => convert::accepted(),
@@ -206,10 +166,10 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let message = request.into_inner();
-        self.admission.check(message.sender.as_ref())?;
-        self.participation.expect_takes_part(message.sender.as_ref())?;
-        let vote = codec::vote_from(message.vote.as_ref()).map_err(|error| invalid(&error))?;
-        let (disks, candidate) = (&self.admission.disks, message.sender.unwrap_or_default());
+        self.parts.admission.check(message.sender.as_ref())?;
+        self.parts.participation.expect_takes_part(message.sender.as_ref())?;
+        let vote = codec::vote_from(message.vote.as_ref()).map_err(invalid)?;
+        let (disks, candidate) = (&self.parts.admission.disks, message.sender.unwrap_or_default());
         // A candidate that lacks a record could count a replaced disk's vote beside this one. Only
         // a candidate of an earlier version has no disk id, and it can't learn the record.
         let missed_disks = disks.missing_in(&message.disks);
@@ -218,16 +178,15 @@ impl pb::peer_server::Peer for PeerService {
         }
         let last = message.last.as_ref().map(codec::log_id_from);
         if disks.is_replaced(candidate.node, candidate.disk, last) {
-            return Err(Status::failed_precondition(format!(
-                "member {} runs on a disk that was replaced",
-                candidate.node
-            )));
+            let why = format!("member {} runs on a disk that was replaced", candidate.node);
+            return Err(Status::failed_precondition(why));
         }
         let mut request = VoteRequest::<TypeConfig>::new(vote, last);
         // The message doesn't say which leader hands over. No read relies on a leader's lease, so a
         // transfer may override that of whichever leader this member follows.
-        request.leadership_transfer_from = self.log.vote().filter(|_| message.leadership_transfer);
-        let answer = if message.pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
+        request.leadership_transfer_from = self.parts.disk.log.vote().filter(|_| message.leadership_transfer);
+        let answer =
+            if message.pre { self.parts.raft.pre_vote(request).await } else { self.parts.raft.vote(request).await };
         #[cfg(madsim)]
         match &answer {
             Ok(answer) if !message.pre && answer.vote_granted => {
@@ -249,11 +208,11 @@ impl pb::peer_server::Peer for PeerService {
         let Some(pb::snapshot_chunk::Chunk::Start(start)) = first else {
             return Err(Status::invalid_argument("a snapshot stream must begin with a start message"));
         };
-        self.admission.check(start.sender.as_ref())?;
-        let readmitted = self.participation.expect_readmission(&start)?;
-        expect_space(self.free_space.holds(start.bytes))?;
-        let vote = codec::vote_from(start.vote.as_ref()).map_err(|error| invalid(&error))?;
-        let unfinished = receive(&self.snapshots, &mut chunks, start.bytes).await?;
+        self.parts.admission.check(start.sender.as_ref())?;
+        let readmitted = self.parts.participation.expect_readmission(&start)?;
+        expect_space(self.parts.disk.free_space.holds(start.bytes))?;
+        let vote = codec::vote_from(start.vote.as_ref()).map_err(invalid)?;
+        let unfinished = receive(&self.parts.disk.snapshots, &mut chunks, start.bytes).await?;
         #[cfg(madsim)]
         ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::SnapshotReceived);
         let received = blocking(move || unfinished.into_inner().receive()).await;
@@ -269,24 +228,24 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         let message = request.into_inner();
-        self.admission.check(message.sender.as_ref())?;
-        self.participation.expect_takes_part(message.sender.as_ref())?;
-        if message.to == self.admission.node && !self.eligibility.may_stand() {
+        self.parts.admission.check(message.sender.as_ref())?;
+        self.parts.participation.expect_takes_part(message.sender.as_ref())?;
+        if message.to == self.parts.admission.node && !self.parts.eligibility.may_stand() {
             return Err(Status::resource_exhausted("the member's disk is full, or stalls"));
         }
-        let from = codec::vote_from(message.from.as_ref()).map_err(|error| invalid(&error))?;
+        let from = codec::vote_from(message.from.as_ref()).map_err(invalid)?;
         self.forwards.handover_began(from.leader_id.term);
         let last = message.last.as_ref().map(codec::log_id_from);
         let request = TransferLeaderRequest::<TypeConfig>::new(from, message.to, last);
-        let answer = self.raft.handle_transfer_leader(request).await.map_err(unavailable)?;
+        let answer = self.parts.raft.handle_transfer_leader(request).await.map_err(unavailable)?;
         Ok(Response::new(convert::transfer_response_to(answer)))
     }
 
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
         let message = request.into_inner();
-        self.admission.check(message.sender.as_ref())?;
+        self.parts.admission.check(message.sender.as_ref())?;
         let requests = message.requests.into_iter().map(codec::request_from).collect::<Result<_, _>>();
-        let requests = requests.map_err(|error| invalid(&error))?;
+        let requests = requests.map_err(invalid)?;
         use pb::propose_response::Result as Message;
         let result = match self.forwards.propose(requests, message.traces).await {
             Ok(replies) => {
@@ -304,7 +263,7 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         let request = request.into_inner();
-        self.admission.check(request.sender.as_ref())?;
+        self.parts.admission.check(request.sender.as_ref())?;
         use pb::read_index_response::Result as Message;
         if let Some(index) = self.index_confirmed_by(&request).await {
             return Ok(Response::new(pb::ReadIndexResponse { result: Some(Message::Index(index)) }));
@@ -320,34 +279,28 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn admin(&self, request: Request<pb::AdminRequest>) -> Result<Response<pb::AdminResponse>, Status> {
         let message = request.into_inner();
-        self.admission.check(message.sender.as_ref())?;
-        let admin = convert::admin_from(message).map_err(|error| invalid(&error))?;
-        let result = self.administrator.admin(admin).await;
+        self.parts.admission.check(message.sender.as_ref())?;
+        let admin = convert::admin_from(message).map_err(invalid)?;
+        let result = self.parts.administrator.admin(admin).await;
         Ok(Response::new(convert::admin_response_to(result)))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        self.admission.check(request.into_inner().sender.as_ref())?;
+        self.parts.admission.check(request.into_inner().sender.as_ref())?;
         // Refuse while stopping. If this member answered, the leader could choose it as successor,
         // and the leadership transfer would fail.
-        if self.stopping.is_stopping() {
+        if self.parts.stopping.is_stopping() {
             return Err(Status::unavailable("this member is stopping"));
         }
-        let (stage, start) = (self.participation.stage(), self.participation.start());
+        let (stage, start) = (self.parts.participation.stage(), self.parts.participation.start);
         let status = Some(self.forwards.status().await);
-        let (disk, backup) = (self.admission.disks.own_id(), self.participation.backup());
-        Ok(Response::new(pb::StatusResponse {
-            status,
-            stage: stage.into(),
-            start,
-            disk,
-            backup,
-            leader_priority: self.leader_priority,
-        }))
+        let (disk, backup) = (self.parts.admission.disks.own_id(), self.parts.participation.backup());
+        let (stage, leader_priority) = (stage.into(), self.parts.settings.leader_priority);
+        Ok(Response::new(pb::StatusResponse { status, stage, start, disk, backup, leader_priority }))
     }
 
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
-        self.admission.check_names(request.into_inner().sender.as_ref())?;
+        self.parts.admission.check_names(request.into_inner().sender.as_ref())?;
         Ok(Response::new(pb::PingResponse {}))
     }
 
@@ -356,33 +309,33 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::ShareDisksRequest>,
     ) -> Result<Response<pb::ShareDisksResponse>, Status> {
         let pb::ShareDisksRequest { sender, disks } = request.into_inner();
-        self.admission.check(sender.as_ref())?;
-        self.participation.expect_takes_part(sender.as_ref())?;
-        if sender.is_some_and(|sender| self.admission.may_be_foreign(&sender)) {
+        self.parts.admission.check(sender.as_ref())?;
+        self.parts.participation.expect_takes_part(sender.as_ref())?;
+        if sender.is_some_and(|sender| self.parts.admission.may_be_foreign(&sender)) {
             return Err(Status::failed_precondition("the sender doesn't know its cluster's instance yet"));
         }
-        self.admission.learn_disks(&disks);
-        self.admission.disks.store().await.map_err(unavailable)?;
-        Ok(Response::new(pb::ShareDisksResponse { disks: self.admission.disks.all() }))
+        self.parts.admission.learn_disks(&disks);
+        self.parts.admission.disks.store().await.map_err(unavailable)?;
+        Ok(Response::new(pb::ShareDisksResponse { disks: self.parts.admission.disks.all() }))
     }
 
     async fn meet(&self, request: Request<pb::MeetRequest>) -> Result<Response<pb::Standing>, Status> {
         let pb::MeetRequest { sender, standing } = request.into_inner();
-        let sender = self.admission.check_names(sender.as_ref())?;
+        let sender = self.parts.admission.check_names(sender.as_ref())?;
         let standing = standing.ok_or_else(|| Status::invalid_argument("the request lacks its sender's standing"))?;
         Ok(Response::new(self.meeting.answer(sender.node, standing)))
     }
 
     async fn exchange(&self, request: Request<pb::ExchangeRequest>) -> Result<Response<pb::Report>, Status> {
         let pb::ExchangeRequest { sender, report } = request.into_inner();
-        self.admission.check(sender.as_ref())?;
+        self.parts.admission.check(sender.as_ref())?;
         let from = sender.map_or(0, |sender| sender.node);
         Ok(Response::new(self.forwards.exchange(from, report.unwrap_or_default())))
     }
 
     async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {
         let pb::CompareRequest { sender, index } = request.into_inner();
-        let sender = self.admission.check_names(sender.as_ref())?;
+        let sender = self.parts.admission.check_names(sender.as_ref())?;
         Ok(Response::new(self.comparison.answer(sender, index).await))
     }
 }
@@ -390,7 +343,7 @@ impl pb::peer_server::Peer for PeerService {
 /// A guard that tells the dead leader detector when the leader's replication stream ends.
 struct StreamEndGuard {
     leader: Option<u64>,
-    dead_leader: DeadLeaderDetector,
+    dead_leader: Arc<DeadLeaderDetector>,
 }
 
 impl StreamEndGuard {
@@ -427,22 +380,22 @@ async fn receive(
     bytes: u64,
 ) -> Result<Bulky<Unfinished>, Status> {
     let snapshots = snapshots.clone();
-    let mut unfinished = blocking(move || snapshots.begin().map(Bulky::new)).await.map_err(|error| disk(&error))?;
+    let mut unfinished = blocking(move || snapshots.begin().map(Bulky::new)).await.map_err(disk)?;
     while let Some(chunk) = chunks.message().await? {
         let Some(pb::snapshot_chunk::Chunk::Data(data)) = chunk.chunk else {
             return Err(Status::invalid_argument("a snapshot stream must continue with data messages"));
         };
-        if unfinished.bytes() + data.len() as u64 > bytes {
+        if unfinished.bytes + data.len() as u64 > bytes {
             return Err(Status::invalid_argument("the snapshot is longer than announced"));
         }
         #[cfg(madsim)]
-        if unfinished.bytes() < bytes / 2 && unfinished.bytes() + data.len() as u64 >= bytes / 2 {
+        if unfinished.bytes < bytes / 2 && unfinished.bytes + data.len() as u64 >= bytes / 2 {
             ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::SnapshotHalfReceived);
         }
         let added = blocking(move || unfinished.add(&data).map(|()| unfinished)).await;
-        unfinished = added.map_err(|error| disk(&error))?;
+        unfinished = added.map_err(disk)?;
     }
-    if unfinished.bytes() != bytes {
+    if unfinished.bytes != bytes {
         return Err(Status::invalid_argument("the snapshot is shorter than announced"));
     }
     Ok(unfinished)
@@ -458,11 +411,11 @@ fn expect_space(has_space: bool) -> Result<(), Status> {
     if has_space { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
 }
 
-fn invalid(error: &DecodeError) -> Status {
+fn invalid(error: DecodeError) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-fn disk(error: &io::Error) -> Status {
+fn disk(error: io::Error) -> Status {
     Status::internal(format!("the snapshot can't be written: {error}"))
 }
 

@@ -2,7 +2,10 @@
 
 use std::{
     future::Future,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -15,12 +18,11 @@ use openraft::{
         AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
-    type_config::alias::SnapshotOf,
 };
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream};
 use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 use super::{heartbeats::Heartbeats, search::Search};
 use crate::network::{
@@ -31,6 +33,7 @@ use crate::network::{
     snapshot::{is_large, send_snapshot},
     transfers::{Kind, Transfers},
     trouble::reason,
+    within,
 };
 use crate::{
     alarms::{Alarms, alarm},
@@ -39,7 +42,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         disk_records::DiskRecords,
-        snapshots::{SnapshotFile, Snapshots},
+        snapshots::{Snapshot, SnapshotFile, Snapshots},
     },
     types::{Addresses, LogId, TypeConfig, Vote},
 };
@@ -49,7 +52,6 @@ type RpcError = RPCError<TypeConfig>;
 /// The initial backoff after a stream opened successfully and then failed. If a stream fails to
 /// open, the retry limiter delays the next attempt instead.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 /// The reply timeouts for which a candidate whose large messages are lost lets others go first.
@@ -63,16 +65,13 @@ const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
 /// Creates openraft's clients for the other members.
 #[derive(Clone)]
 pub struct Network {
-    /// The connections to the other members.
     pub pool: Pool,
-    /// The source of the snapshots to send.
     pub snapshots: Snapshots,
     /// Records the snapshots that are sent, so that the entries after them stay.
     pub transfers: Transfers,
     /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
-    pub participation: Participation,
-    /// Says which disks were replaced.
-    pub disks: DiskRecords,
+    pub participation: Arc<Participation>,
+    pub disks: Arc<DiskRecords>,
     /// The timeout for the answer to a small request.
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
@@ -123,10 +122,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
-    fn client(&self, lane: Lane) -> Result<pb::peer_client::PeerClient<Channel>, RpcError> {
-        self.network.pool.client(&self.address, lane).map_err(|status| rpc_error(&status))
-    }
-
     fn sender(&self) -> Option<pb::Sender> {
         Some(self.network.pool.sender(self.target))
     }
@@ -174,11 +169,11 @@ impl Link {
         let limiter = self.network.pool.limiter();
         let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
         Runtime::sleep(left).await;
-        limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
+        limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(not_now()))
     }
 
     fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RpcError> {
-        self.network.pool.record_attempt(self.target, &self.address, result).map_err(|status| rpc_error(&status))
+        self.network.pool.record_attempt(self.target, &self.address, result).map_err(rpc_error)
     }
 
     /// Awaits an answer beyond openraft's deadline, which is the shortest election timeout. A
@@ -193,11 +188,7 @@ impl Link {
     }
 
     /// Sends a snapshot that openraft asks for, and returns the member's vote.
-    async fn replicate_snapshot(
-        &self,
-        vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, Box<SnapshotFile>>,
-    ) -> Result<Vote, Status> {
+    async fn replicate_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let (Network { pool, snapshots, transfers, .. }, last) = (&self.network, snapshot.meta.last_log_id);
         let transfer = transfers.begin(self.target, Kind::Replication, last, false);
         let answer = if is_large(snapshots) && !self.needs_snapshot(vote, last).await? {
@@ -239,19 +230,10 @@ impl Link {
     }
 
     async fn probe(&mut self, probe: &AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
-        // Each founder's first entry has an id of its own, and openraft deletes an entry that
-        // contradicts a probe. If this leader then died, its followers would have no
-        // configuration, and could elect nobody. So start from the beginning, which replaces the
-        // entry in one step.
-        if let Some(first) = probe.prev_log_id.filter(|previous| previous.index == 0)
-            && self.acknowledged.load(Ordering::Relaxed) == 0
-        {
-            return Ok(convert::conflict(first));
-        }
         let Network { pool, reply_timeout, .. } = &self.network;
         let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
-        let answer = self.search.probe(&follower, probe).await;
-        answer.inspect(|answer| self.note_answer(answer)).map_err(|status| rpc_error(&status))
+        let answer = self.search.probe(&follower, probe, *self.acknowledged.get_mut() > 0).await;
+        answer.inspect(|answer| self.note_answer(answer)).map_err(rpc_error)
     }
 
     /// Counts a granted pre-vote only once a large message has reached the voter, because a leader
@@ -297,7 +279,7 @@ impl Link {
         #[cfg(madsim)]
         let takes_part = takes_part || ringfence_probes::plant!(FounderAsksForVotes);
         if !takes_part {
-            return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
+            return Err(rpc_error(Status::unavailable("this member asks for no votes until it takes part")));
         }
         let request = pb::VoteRequest {
             sender: self.sender(),
@@ -307,18 +289,18 @@ impl Link {
             pre,
             disks: self.network.disks.all(),
         };
-        let mut client = self.client(Lane::Urgent)?;
+        let mut client = self.network.pool.client(&self.address, Lane::Urgent).map_err(rpc_error)?;
         let answer = self.await_late(option, ask!("vote", self.target, client.vote(request))).await?;
         let disks = &self.network.disks;
         if !answer.missed_disks.is_empty() {
             disks.merge(&answer.missed_disks);
-            return Err(rpc_error(&Status::aborted("this member didn't know of a replaced disk")));
+            return Err(rpc_error(Status::aborted("this member didn't know of a replaced disk")));
         }
         // A member of an earlier version votes even though its disk was replaced.
         if disks.is_replaced(self.target, answer.disk, answer.last.as_ref().map(codec::log_id_from)) {
-            return Err(rpc_error(&Status::aborted("the member runs on a disk that was replaced")));
+            return Err(rpc_error(Status::aborted("the member runs on a disk that was replaced")));
         }
-        convert::vote_response_from(&answer).map_err(|error| network_error(&error))
+        convert::vote_response_from(&answer).map_err(network_error)
     }
 }
 
@@ -330,14 +312,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
-        self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
+        self.expect_may_send().await.map_err(rpc_error)?;
         // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
         let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
-        entered.map_err(|_| rpc_error(&not_now()))?;
+        entered.map_err(|_| rpc_error(not_now()))?;
         let request = convert::append_request_to(&rpc, self.sender());
-        let client = self.network.pool.call_client(&self.address, self.lane);
-        let mut client = client.map_err(|status| rpc_error(&status))?;
+        let mut client = self.network.pool.call_client(&self.address, self.lane).map_err(rpc_error)?;
         let pool = self.network.pool.clone();
         let (target, address, timeout) =
             (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
@@ -347,8 +328,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?, &rpc);
             answer.map_err(|error| Status::internal(error.to_string()))
         });
-        let answer = self.heartbeats.send(entry, option.soft_ttl(), call).await;
-        let answer = answer.map_err(|status| rpc_error(&status))?;
+        let answer = self.heartbeats.send(entry, option.soft_ttl(), call).await.map_err(rpc_error)?;
         // A heartbeat refers to an entry that the member has acknowledged, so a conflict means that
         // the member has lost that entry.
         if matches!(answer, Err(AppendError::Conflict { .. })) {
@@ -369,7 +349,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
+            self.expect_may_send().await.map_err(rpc_error)?;
             self.wait_for_retry().await?;
             let participation = self.network.participation.clone();
             let mut input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
@@ -381,20 +361,15 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 return Ok(futures::stream::iter(answer).boxed());
             }
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
-            let sender = self.network.pool.sender(self.target);
-            let (timeout, traffic) = (self.network.reply_timeout, self.network.pool.traffic().clone());
-            let opened = append::open(transport, sender, input, timeout, traffic).await;
-            let replies = self.record_attempt(opened)?;
             let link: &'s Self = self;
-            let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
-                match reply {
-                    Ok(answer) => convert::stream_response_from(&answer)
-                        .inspect(|answer| link.note_answer(answer))
-                        .map_err(|error| network_error(&error)),
-                    Err(status) => Err(rpc_error(&status)),
-                }
-            }));
-            Ok(replies)
+            let Network { pool, reply_timeout, .. } = &link.network;
+            let opened = append::open(transport, pool.sender(link.target), input, *reply_timeout, pool.traffic()).await;
+            let replies = link.record_attempt(opened)?.map(move |reply| {
+                let answer = convert::stream_response_from(&reply.map_err(rpc_error)?).map_err(network_error)?;
+                link.note_answer(&answer);
+                Ok(answer)
+            });
+            Ok(replies.boxed())
         })
     }
 
@@ -417,11 +392,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, Box<SnapshotFile>>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        self.expect_may_send().await.map_err(|status| streaming_error(&status))?;
+        self.expect_may_send().await.map_err(unreachable)?;
         let sending: BoxFuture<'_, _> = Box::pin(self.replicate_snapshot(vote, snapshot));
         let sending = Runtime::timeout(option.soft_ttl(), sending);
         let sent = match Runtime::select2(cancel, sending).await {
@@ -432,7 +407,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // Log the failure here, because openraft retries silently.
         sent.map(SnapshotResponse::new).map_err(|status| {
             tracing::warn!(member = self.target, why = reason(&status), "sending a snapshot failed");
-            streaming_error(&status)
+            unreachable(status).into()
         })
     }
 
@@ -447,24 +422,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
             last: rpc.last_log_id().map(codec::log_id_to),
             to: *rpc.to_node_id(),
         };
-        let mut client = self.client(Lane::Urgent)?;
+        let mut client = self.network.pool.client(&self.address, Lane::Urgent).map_err(rpc_error)?;
         let answer = self.await_late(&option, ask!("transfer", self.target, client.transfer_leader(request))).await?;
-        convert::transfer_response_from(answer).map_err(|error| network_error(&error))
+        convert::transfer_response_from(answer).map_err(network_error)
     }
 
     fn backoff(&self) -> Option<Backoff> {
         let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
         Some(Backoff::new(pauses))
-    }
-}
-
-async fn within<T>(
-    limit: Duration,
-    call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
-) -> Result<T, Status> {
-    match Runtime::timeout(limit, call).await {
-        Ok(answer) => Ok(answer?.into_inner()),
-        Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
 }
 
@@ -474,18 +439,14 @@ fn not_now() -> Status {
 
 /// Converts a failure into openraft's `Unreachable` error, which makes openraft back off. Immediate
 /// retries would only add load to a failing member.
-fn rpc_error(status: &Status) -> RpcError {
-    RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
+fn unreachable(status: Status) -> Unreachable<TypeConfig> {
+    Unreachable::new(&AnyError::error(format!("{:?}: {}", status.code(), reason(&status))))
 }
 
-fn streaming_error(status: &Status) -> StreamingError<TypeConfig> {
-    StreamingError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
+fn rpc_error(status: Status) -> RpcError {
+    RPCError::Unreachable(unreachable(status))
 }
 
-fn network_error(error: &codec::DecodeError) -> RpcError {
-    RPCError::Network(NetworkError::new(error))
-}
-
-fn describe(status: &Status) -> String {
-    format!("{:?}: {}", status.code(), reason(status))
+fn network_error(error: codec::DecodeError) -> RpcError {
+    RPCError::Network(NetworkError::new(&error))
 }

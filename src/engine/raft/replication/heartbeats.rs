@@ -72,17 +72,17 @@ impl Heartbeats {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::types::LeaderId;
+    use crate::tests::fixtures::log_id;
 
     #[tokio::test(start_paused = true)]
     async fn a_late_success_names_the_entry_of_the_heartbeat_that_it_stands_in_for() {
         let (heartbeats, wait) = (Heartbeats::default(), Duration::from_secs(100));
-        let at = |index| Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index });
+        let at = |index| Some(log_id(1, index));
         let slow = |index| Runtime::sleep(wait * 3 / 2).map(move |()| Ok(Ok(at(index)))).boxed();
         heartbeats.send(at(1), wait, slow(1)).await.expect_err("no answer has arrived");
         assert_eq!(heartbeats.send(at(2), wait, slow(2)).await.expect("the first answer"), Ok(at(2)));

@@ -7,13 +7,11 @@
 //! entries, so they can't commit anything.
 
 use openraft::raft::{AppendEntriesRequest, AppendResult};
-use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use tonic::Status;
 
-use crate::network::{ask, convert, forward::Forwarder, pool::Lane, traffic::transfer_time};
 use crate::{
-    runtime::Runtime,
+    network::{ask, convert, forward::Forwarder, pool::Lane, traffic::transfer_time, within},
     types::{LogId, TypeConfig},
 };
 
@@ -36,7 +34,14 @@ impl Search {
     ///
     /// # Errors
     /// If a call fails. The search then forgets what it knew.
-    pub async fn probe(&mut self, follower: &Forwarder<'_>, probe: &Request) -> Answer {
+    pub async fn probe(&mut self, follower: &Forwarder<'_>, probe: &Request, has_acknowledged: bool) -> Answer {
+        // Each founder's first entry has an id of its own, and openraft deletes an entry that
+        // contradicts a probe. If this leader then died, its followers would have no
+        // configuration, and could elect nobody. So start from the beginning, which replaces the
+        // entry in one step.
+        if let Some(first) = probe.prev_log_id.filter(|previous| previous.index == 0 && !has_acknowledged) {
+            return Ok(convert::conflict(first));
+        }
         let Request { vote, leader_commit, .. } = *probe;
         let last = convert::last_of(probe);
         let is_own = last.is_some_and(|last| last.leader_id.term == vote.leader_id.term);
@@ -67,9 +72,8 @@ impl Forwarder<'_> {
         in_flight.add(bytes);
         let mut client = self.pool.call_client(self.address, Lane::Forward)?;
         let call = ask!("stream", self.to, client.append(message));
-        let answer = Runtime::timeout(self.deadline + transfer_time(bytes), call).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-        let answer = self.pool.record_attempt(self.to, self.address, answer)?.into_inner();
+        let answer = within(self.deadline + transfer_time(bytes), call).await;
+        let answer = self.pool.record_attempt(self.to, self.address, answer)?;
         convert::append_response_from(&answer, request).map_err(|error| Status::internal(error.to_string()))
     }
 }

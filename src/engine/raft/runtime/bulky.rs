@@ -20,12 +20,10 @@ pub struct Bulky<T: Send + 'static>(Option<T>);
 const PRESENT: &str = "only `into_inner` and `drop` take the value, and both consume its holder";
 
 impl<T: Send + 'static> Bulky<T> {
-    /// Wraps the value.
     pub fn new(value: T) -> Self {
         Self(Some(value))
     }
 
-    /// Unwraps the value.
     #[allow(clippy::expect_used, reason = "see `PRESENT`")]
     pub fn into_inner(mut self) -> T {
         self.0.take().expect(PRESENT)
@@ -56,7 +54,7 @@ impl<T: Send + 'static> Drop for Bulky<T> {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use std::thread::{ThreadId, current};
 

@@ -3,28 +3,22 @@
 //! tokio's watch channel picks among several waiter lists with randomness that no seed controls.
 //! Two simulation runs with the same seed would therefore differ if they used that channel.
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
-    task::{Context, Poll, Waker},
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use openraft_rt::{
     Watch, WatchReceiver, WatchSender,
     watch::{RecvError, SendError},
 };
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::Notify;
 
 /// Implements openraft's watch channel trait.
 #[derive(Debug)]
 pub struct Watching;
 
-/// The sending half of the channel.
 pub struct Sender<T>(Arc<Shared<T>>);
 
 /// The receiving half, which sees only the newest value.
@@ -37,25 +31,9 @@ struct Shared<T> {
     value: RwLock<T>,
     /// The number of changes so far. It is updated under the value's write lock.
     version: AtomicU64,
-    waiting: Mutex<Waiting>,
+    changed: Notify,
     senders: AtomicUsize,
     receivers: AtomicUsize,
-}
-
-/// The waiters, in order of arrival.
-#[derive(Default)]
-struct Waiting {
-    next: u64,
-    wakers: BTreeMap<u64, Waker>,
-}
-
-impl<T> Shared<T> {
-    fn wake(&self) {
-        let wakers = std::mem::take(&mut self.waiting.lock().wakers);
-        for waker in wakers.into_values() {
-            waker.wake();
-        }
-    }
 }
 
 impl Watch for Watching {
@@ -67,7 +45,7 @@ impl Watch for Watching {
         let shared = Arc::new(Shared {
             value: RwLock::new(init),
             version: AtomicU64::new(0),
-            waiting: Mutex::default(),
+            changed: Notify::new(),
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(1),
         });
@@ -85,7 +63,7 @@ impl<T> Clone for Sender<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if self.0.senders.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.wake();
+            self.0.changed.notify_waiters();
         }
     }
 }
@@ -110,7 +88,7 @@ impl<T: Send + Sync> WatchSender<Watching, T> for Sender<T> {
             }
             self.0.version.fetch_add(1, Ordering::AcqRel);
         }
-        self.0.wake();
+        self.0.changed.notify_waiters();
         true
     }
 
@@ -139,7 +117,19 @@ impl<T> Drop for Receiver<T> {
 
 impl<T: Send + Sync> WatchReceiver<Watching, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        Changed { receiver: self, ticket: None }.await
+        loop {
+            // Register before reading the version, so that no later change is missed.
+            let changed = self.shared.changed.notified();
+            let is_closed = self.shared.senders.load(Ordering::Acquire) == 0;
+            let version = self.shared.version.load(Ordering::Acquire);
+            if std::mem::replace(&mut self.seen, version) != version {
+                return Ok(());
+            }
+            if is_closed {
+                return Err(RecvError(()));
+            }
+            changed.await;
+        }
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
@@ -150,44 +140,5 @@ impl<T: Send + Sync> WatchReceiver<Watching, T> for Receiver<T> {
         let value = self.shared.value.read_recursive();
         self.seen = self.shared.version.load(Ordering::Acquire);
         value
-    }
-}
-
-/// A future that waits for a version that the receiver hasn't seen.
-struct Changed<'a, T> {
-    receiver: &'a mut Receiver<T>,
-    ticket: Option<u64>,
-}
-
-impl<T> Future for Changed<'_, T> {
-    type Output = Result<(), RecvError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let shared = self.receiver.shared.clone();
-        // Check the version under the waiters' lock, so that any sender that bumps the version
-        // afterwards finds this future's waker.
-        let mut waiting = shared.waiting.lock();
-        let version = shared.version.load(Ordering::Acquire);
-        if version != self.receiver.seen {
-            self.receiver.seen = version;
-            return Poll::Ready(Ok(()));
-        }
-        if shared.senders.load(Ordering::Acquire) == 0 {
-            return Poll::Ready(Err(RecvError(())));
-        }
-        let ticket = *self.ticket.get_or_insert_with(|| {
-            waiting.next += 1;
-            waiting.next
-        });
-        waiting.wakers.insert(ticket, cx.waker().clone());
-        Poll::Pending
-    }
-}
-
-impl<T> Drop for Changed<'_, T> {
-    fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.receiver.shared.waiting.lock().wakers.remove(&ticket);
-        }
     }
 }

@@ -12,7 +12,6 @@ pub mod bulky;
 pub mod channel;
 
 use std::{
-    convert::Infallible,
     future::Future,
     io,
     ops::RangeInclusive,
@@ -25,15 +24,14 @@ use openraft_rt::{
     AsyncRuntime, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Mutex, Oneshot, OneshotSender, TryRecvError,
 };
 use ringfence_replica::blocking;
+use tokio::sync::mpsc::{Sender, WeakSender};
 
 /// openraft's async runtime: tokio, or madsim in simulation.
 #[derive(Debug)]
 pub struct Runtime {
-    #[cfg(not(madsim))]
-    tokio: tokio::runtime::Runtime,
+    threads: usize,
 }
 
-/// The error of an expired timeout.
 #[derive(Debug, thiserror::Error)]
 #[error("timed out")]
 pub struct Elapsed;
@@ -62,7 +60,7 @@ impl AsyncRuntime for Runtime {
     type Instant = Instant;
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = Timeout<T>;
-    type ThreadLocalRng = Random;
+    type ThreadLocalRng = rand::rngs::ThreadRng;
     type Mpsc = Channels;
     type Watch = channel::Watching;
     type Oneshot = Channels;
@@ -97,36 +95,18 @@ impl AsyncRuntime for Runtime {
         error.is_panic()
     }
 
-    fn thread_rng() -> Random {
-        Random
+    fn thread_rng() -> Self::ThreadLocalRng {
+        rand::rng()
     }
 
-    #[cfg(not(madsim))]
-    #[allow(clippy::expect_used, reason = "nothing can run without threads, and only tests create a runtime here")]
     fn new(threads: usize) -> Self {
-        let tokio = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(threads)
-            .enable_all()
-            .build()
-            .expect("the system refuses threads");
-        Self { tokio }
+        Self { threads }
     }
 
-    #[cfg(madsim)]
-    fn new(_threads: usize) -> Self {
-        Self {}
-    }
-
-    #[cfg(not(madsim))]
+    #[allow(clippy::expect_used, reason = "nothing can run without threads, and only tests create a runtime here")]
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
-        self.tokio.block_on(future)
-    }
-
-    /// Use this only for futures that never wait: a simulation already runs inside madsim's
-    /// runtime.
-    #[cfg(madsim)]
-    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
-        futures::executor::block_on(future)
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(self.threads).enable_all().build();
+        runtime.expect("the system refuses threads").block_on(future)
     }
 
     fn spawn_blocking<F, T>(f: F) -> impl Future<Output = Result<T, io::Error>> + Send
@@ -138,60 +118,10 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Random numbers from the thread's generator, or from the simulation's seed.
-#[derive(Clone, Copy, Debug)]
-pub struct Random;
-
-impl rand::TryRng for Random {
-    type Error = Infallible;
-
-    #[cfg(not(madsim))]
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        rand::rng().try_next_u64()
-    }
-
-    #[cfg(madsim)]
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(madsim::rand::random())
-    }
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        // Take the upper 32 bits, which are as random as the lower ones.
-        self.try_next_u64().map(|n| (n >> 32) as u32)
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        for chunk in bytes.chunks_mut(8) {
-            let random = self.try_next_u64()?.to_le_bytes();
-            chunk.copy_from_slice(&random[..chunk.len()]);
-        }
-        Ok(())
-    }
-}
-
 /// Implements openraft's channel traits with tokio's channels.
 #[derive(Debug)]
 pub struct Channels;
 
-/// Sends to a bounded channel.
-pub struct Sender<T>(tokio::sync::mpsc::Sender<T>);
-
-impl<T> Clone for Sender<T> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-/// A sender that doesn't keep its channel open.
-pub struct WeakSender<T>(tokio::sync::mpsc::WeakSender<T>);
-
-impl<T> Clone for WeakSender<T> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-/// Receives from a bounded channel.
 pub struct Receiver<T>(tokio::sync::mpsc::Receiver<T>);
 
 impl Mpsc for Channels {
@@ -201,7 +131,7 @@ impl Mpsc for Channels {
 
     fn channel<T: Send>(buffer: usize) -> (Sender<T>, Receiver<T>) {
         let (sender, receiver) = tokio::sync::mpsc::channel(buffer);
-        (Sender(sender), Receiver(receiver))
+        (sender, Receiver(receiver))
     }
 
     fn buffer_size_range() -> RangeInclusive<usize> {
@@ -211,11 +141,11 @@ impl Mpsc for Channels {
 
 impl<T: Send> MpscSender<Channels, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), openraft_rt::SendError<T>> {
-        self.0.send(message).await.map_err(|refused| openraft_rt::SendError(refused.0))
+        Sender::send(self, message).await.map_err(|refused| openraft_rt::SendError(refused.0))
     }
 
     fn downgrade(&self) -> WeakSender<T> {
-        WeakSender(self.0.downgrade())
+        Sender::downgrade(self)
     }
 }
 
@@ -234,7 +164,7 @@ impl<T: Send> MpscReceiver<T> for Receiver<T> {
 
 impl<T: Send> MpscWeakSender<Channels, T> for WeakSender<T> {
     fn upgrade(&self) -> Option<Sender<T>> {
-        self.0.upgrade().map(Sender)
+        WeakSender::upgrade(self)
     }
 }
 
@@ -273,7 +203,7 @@ impl<T: Send + 'static> Mutex<T> for Locked<T> {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::Runtime;
 

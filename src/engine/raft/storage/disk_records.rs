@@ -18,13 +18,8 @@ use super::{
 };
 use crate::{codec, types::LogId};
 
-/// This member's disk id, and its records of all members' disks. Clones share their state.
-#[derive(Clone)]
+/// This member's disk id, and its records of all members' disks.
 pub struct DiskRecords {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     node: u64,
     disk: u64,
     newest: Mutex<BTreeMap<u64, DiskRecord>>,
@@ -49,9 +44,9 @@ fn replaces(record: &DiskRecord, disk: u64, end: impl FnOnce() -> Option<LogId>)
 impl DiskRecords {
     /// Reads the records. A disk of an earlier version gets an id and a record, because it may have
     /// replaced another disk under that version.
-    pub async fn open(disk: &Disk) -> Self {
+    pub async fn open(disk: &Disk) -> Arc<Self> {
         let identity = disk.identity.get().await;
-        let inner = Inner {
+        let records = Self {
             node: identity.node,
             disk: if identity.disk == 0 { random_id() } else { identity.disk },
             newest: Mutex::default(),
@@ -60,27 +55,26 @@ impl DiskRecords {
             log: disk.log.clone(),
             snapshots: disk.snapshots.clone(),
         };
-        let records = Self { inner: Arc::new(inner) };
         records.merge(&identity.disks);
         if identity.disk == 0 {
             records.record_own().await;
         }
-        records
+        Arc::new(records)
     }
 
     /// Returns the id of this member's disk, which is never 0.
     pub fn own_id(&self) -> u64 {
-        self.inner.disk
+        self.disk
     }
 
     /// Returns the record of a member's newest disk.
     pub fn of(&self, node: u64) -> Option<DiskRecord> {
-        self.inner.newest.lock().get(&node).copied()
+        self.newest.lock().get(&node).copied()
     }
 
     /// Returns all records, ordered by member.
     pub fn all(&self) -> Vec<DiskRecord> {
-        self.inner.newest.lock().values().copied().collect()
+        self.newest.lock().values().copied().collect()
     }
 
     /// Returns the records that are newer than those in `known`.
@@ -93,7 +87,7 @@ impl DiskRecords {
     /// Keeps the newer record of each member. [`Self::store`] makes the result durable.
     pub fn merge(&self, records: &[DiskRecord]) {
         for record in records {
-            let mut newest = self.inner.newest.lock();
+            let mut newest = self.newest.lock();
             if newest.get(&record.node).and_then(since) < since(record) {
                 newest.insert(record.node, *record);
             }
@@ -102,29 +96,26 @@ impl DiskRecords {
 
     /// Replaces all records by those of the leader that readmits this member.
     pub fn adopt(&self, records: &[DiskRecord]) {
-        self.inner.newest.lock().clear();
+        self.newest.lock().clear();
         self.merge(records);
     }
 
     /// Makes a record of this member's own disk, unless it has one. A leader of an earlier version
     /// makes none.
     pub async fn record_own(&self) {
-        let Inner { node, disk, .. } = *self.inner;
+        let Self { node, disk, .. } = *self;
         if self.of(node).is_none_or(|record| record.disk != disk) {
-            let committed = self.inner.log.clone().read_committed().await.unwrap_or_default().max(self.covered());
+            let committed = self.log.clone().read_committed().await.unwrap_or_default().max(self.covered());
             self.merge(&[DiskRecord { node, disk, since: committed.as_ref().map(codec::log_id_to) }]);
         }
     }
 
     /// Makes the records durable. Cancel safe.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn store(&self) -> io::Result<()> {
-        let mut stored = self.inner.stored.lock().await;
-        let (disk, all) = (self.inner.disk, self.all());
+        let mut stored = self.stored.lock().await;
+        let (disk, all) = (self.disk, self.all());
         if *stored != all {
-            self.inner.identity.change(|identity| (identity.disk, identity.disks) = (disk, all.clone())).await?;
+            self.identity.change(|identity| (identity.disk, identity.disks) = (disk, all.clone())).await?;
             *stored = all;
         }
         Ok(())
@@ -137,28 +128,28 @@ impl DiskRecords {
 
     /// Whether another disk has replaced this member's.
     pub fn is_own_replaced(&self) -> bool {
-        self.of(self.inner.node).is_some_and(|record| self.would_replace_own(&record))
+        self.of(self.node).is_some_and(|record| self.would_replace_own(&record))
     }
 
     /// Whether this record names a disk that has replaced this member's.
     pub fn would_replace_own(&self, record: &DiskRecord) -> bool {
-        replaces(record, self.inner.disk, || self.inner.log.end().max(self.covered()))
+        replaces(record, self.disk, || self.log.end().max(self.covered()))
     }
 
     /// The last entry of the newest snapshot.
     fn covered(&self) -> Option<LogId> {
-        self.inner.snapshots.current().and_then(|(meta, _)| meta.last_log_id)
+        self.snapshots.current().and_then(|(meta, _)| meta.last_log_id)
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use ringfence_proto::storage;
 
     use super::*;
     use crate::{
-        DataPlace, MemoryDisk, NodeSettings,
-        storage::disk,
+        DataPlace, MemoryDisk,
+        tests::fixtures::open_disk,
         types::{SnapshotMeta, StoredMembership},
     };
 
@@ -180,8 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_disk_of_an_earlier_version_records_itself_and_yields_to_a_newer_one() {
-        let settings = NodeSettings::new(1, 2, ([127, 0, 0, 1], 0).into(), DataPlace::Memory(MemoryDisk::new()));
-        let disk = disk::open(&settings, Arc::default()).unwrap();
+        let disk = open_disk(2, DataPlace::Memory(MemoryDisk::new())).unwrap();
         let meta = SnapshotMeta { last_log_id: since(&record(0, 3, 10)), last_membership: StoredMembership::default() };
         disk.snapshots.write(&meta, &ringfence_core::State::default()).unwrap();
         disk.identity.change(|identity| identity.disk = 0).await.unwrap();
@@ -195,8 +185,7 @@ mod tests {
     #[tokio::test]
     async fn the_newest_record_wins_and_survives_a_power_cut() {
         let memory = MemoryDisk::new();
-        let settings = NodeSettings::new(1, 1, ([127, 0, 0, 1], 0).into(), DataPlace::Memory(memory.clone()));
-        let open = async || DiskRecords::open(&disk::open(&settings, Arc::default()).unwrap()).await;
+        let open = async || DiskRecords::open(&open_disk(1, DataPlace::Memory(memory.clone())).unwrap()).await;
         let (before, old, new) = (open().await, record(6, 2, 5), record(7, 3, 10));
         before.merge(&[old, new, old]);
         before.store().await.unwrap();

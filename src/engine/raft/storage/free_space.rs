@@ -30,13 +30,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// With fewer free inodes, the disk counts as full: a snapshot and a start both create files.
 const INODES_MIN: u64 = 4;
 
-/// Monitors the free space on a node's disk. Clones share their state.
-#[derive(Clone)]
+/// Monitors the free space on a node's disk.
 pub struct FreeSpace {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     place: DataPlace,
     /// The number of bytes that must stay free.
     reserve: u64,
@@ -51,7 +46,6 @@ struct Inner {
     changed: Notify,
 }
 
-/// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transition {
     /// The free space has fallen below the reserve.
@@ -63,12 +57,9 @@ enum Transition {
 impl FreeSpace {
     /// Creates a monitor for the disk at `place`, with `reserve` in bytes. Blocks while it makes
     /// the first check.
-    ///
-    /// # Errors
-    /// If the file system doesn't report its free space.
-    pub fn new(place: DataPlace, reserve: u64) -> io::Result<Self> {
+    pub fn new(place: DataPlace, reserve: u64) -> io::Result<Arc<Self>> {
         let free = free_bytes(&place)?;
-        let inner = Inner {
+        Ok(Arc::new(Self {
             place,
             reserve,
             free: AtomicU64::new(free),
@@ -77,47 +68,46 @@ impl FreeSpace {
             appended: AtomicU64::new(0),
             check: Notify::new(),
             changed: Notify::new(),
-        };
-        Ok(Self { inner: Arc::new(inner) })
+        }))
     }
 
     /// Whether the disk counts as full: its free space fell below the reserve, and hasn't recovered
     /// yet.
     pub fn is_full(&self) -> bool {
-        self.inner.full.load(Ordering::Acquire)
+        self.full.load(Ordering::Acquire)
     }
 
     /// Bytes that were free at the last check.
     pub fn free_bytes(&self) -> u64 {
-        self.inner.free.load(Ordering::Acquire)
+        self.free.load(Ordering::Acquire)
     }
 
     /// Bytes that were free beyond the reserve at the last check.
     pub fn spare_bytes(&self) -> u64 {
-        self.free_bytes().saturating_sub(self.inner.reserve)
+        self.free_bytes().saturating_sub(self.reserve)
     }
 
     /// Whether the reserve would still be free after writing a file of this size, according to the
     /// last check.
     pub fn holds(&self, bytes: u64) -> bool {
-        self.free_bytes() >= self.inner.reserve.saturating_add(bytes)
+        self.free_bytes() >= self.reserve.saturating_add(bytes)
     }
 
     /// Whether this member may write a snapshot of this size.
     pub fn holds_snapshot(&self, bytes: u64) -> bool {
-        let is_lent = self.inner.is_lent.load(Ordering::Acquire);
-        self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.inner.reserve / 8))
+        let is_lent = self.is_lent.load(Ordering::Acquire);
+        self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.reserve / 8))
     }
 
     /// Lets snapshots use most of the reserve, or stops that. Only a snapshot can free the log.
     pub fn lend_reserve(&self, is_lent: bool) {
-        self.inner.is_lent.store(is_lent, Ordering::Release);
+        self.is_lent.store(is_lent, Ordering::Release);
     }
 
     /// Asks the file system now, and returns the free bytes.
     pub async fn refresh(&self) -> u64 {
         if let Some(free) = self.ask().await {
-            self.inner.free.store(free, Ordering::Release);
+            self.free.store(free, Ordering::Release);
         }
         self.free_bytes()
     }
@@ -126,10 +116,10 @@ impl FreeSpace {
     /// the free space is checked immediately. The threshold is that low because the log's database
     /// writes each byte up to five times.
     pub fn appended(&self, bytes: u64) {
-        let most = self.inner.reserve / 16;
-        let before = self.inner.appended.fetch_add(bytes, Ordering::AcqRel);
+        let most = self.reserve / 16;
+        let before = self.appended.fetch_add(bytes, Ordering::AcqRel);
         if before < most && before + bytes >= most {
-            self.inner.check.notify_one();
+            self.check.notify_one();
         }
     }
 
@@ -141,46 +131,45 @@ impl FreeSpace {
     /// Returns a future that resolves when [`FreeSpace::is_full`] changes. Create the future before
     /// calling `is_full`, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
-        self.inner.changed.notified()
+        self.changed.notified()
     }
 
     /// Checks now whether free space is below the reserve.
     pub async fn is_used_up(&self) -> bool {
-        self.ask().await.is_some_and(|free| free < self.inner.reserve)
+        self.ask().await.is_some_and(|free| free < self.reserve)
     }
 
     /// Checks the free space, and returns a transition if the disk has become full or usable again.
     async fn check(&self) -> Option<Transition> {
-        self.inner.appended.store(0, Ordering::Release);
+        self.appended.store(0, Ordering::Release);
         self.found(self.ask().await?)
     }
 
     /// Asks the file system for the free bytes. Returns `None` if that fails.
     async fn ask(&self) -> Option<u64> {
-        let place = self.inner.place.clone();
+        let place = self.place.clone();
         let asked = blocking(move || free_bytes(&place)).await.ok()?;
         asked.inspect_err(|error| tracing::warn!(%error, "can't read the free disk space")).ok()
     }
 
     async fn lacks_inodes(&self) -> bool {
-        let place = self.inner.place.clone();
+        let place = self.place.clone();
         blocking(move || lacks_inodes(&place)).await.unwrap_or(false)
     }
 
     fn found(&self, free: u64) -> Option<Transition> {
-        let inner = &self.inner;
-        inner.free.store(free, Ordering::Release);
-        let full = free < if self.is_full() { enough(inner.reserve) } else { inner.reserve };
-        if inner.full.swap(full, Ordering::AcqRel) == full {
+        self.free.store(free, Ordering::Release);
+        let full = free < if self.is_full() { enough(self.reserve) } else { self.reserve };
+        if self.full.swap(full, Ordering::AcqRel) == full {
             return None;
         }
-        inner.changed.notify_waiters();
+        self.changed.notify_waiters();
         Some(if full { Transition::Full } else { Transition::Freed })
     }
 
     /// Monitors free space until the node stops.
-    pub async fn watch(self, stopping: Stopping) {
-        let reserve = self.inner.reserve;
+    pub async fn watch(self: Arc<Self>, stopping: Stopping) {
+        let reserve = self.reserve;
         let mut transition = self.is_full().then_some(Transition::Full);
         loop {
             let free = self.free_bytes();
@@ -204,7 +193,7 @@ impl FreeSpace {
             tokio::select! {
                 biased;
                 () = stopping.wait() => return,
-                () = self.inner.check.notified() => {}
+                () = self.check.notified() => {}
                 () = Runtime::sleep(CHECK_EVERY) => {}
             }
             transition = self.check().await;
@@ -219,9 +208,6 @@ pub fn enough(reserve: u64) -> u64 {
 
 /// Returns the bytes available to this user on the data's file system, or 0 if it has no inodes
 /// left. This call blocks.
-///
-/// # Errors
-/// If the file system doesn't report its free space.
 pub fn free_bytes(place: &DataPlace) -> io::Result<u64> {
     match place {
         DataPlace::Directory(path) => free_at(path),
@@ -262,12 +248,12 @@ fn file_system(path: &Path) -> io::Result<(PathBuf, StatVfs)> {
     Ok((existing.to_owned(), rustix::fs::statvfs(existing)?))
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::MemoryDisk;
 
-    fn space(free: u64) -> (MemoryDisk, FreeSpace) {
+    fn space(free: u64) -> (MemoryDisk, Arc<FreeSpace>) {
         let disk = MemoryDisk::new();
         disk.set_room(free);
         let space = FreeSpace::new(DataPlace::Memory(disk.clone()), 100).expect("space");
@@ -306,7 +292,7 @@ mod tests {
     async fn appending_a_sixteenth_of_the_reserve_triggers_a_check() {
         let (_disk, space) = space(1000);
         space.appended(5);
-        let notified = space.inner.check.notified();
+        let notified = space.check.notified();
         let mut notified = std::pin::pin!(notified);
         assert!(futures::poll!(notified.as_mut()).is_pending());
         space.appended(1);

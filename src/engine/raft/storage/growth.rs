@@ -41,7 +41,6 @@ pub struct Growth {
     entries: Count,
     /// The total size of the entries that `entries` counts, in bytes.
     bytes: Count,
-    /// See [`Scaling::bytes_max`].
     scaled_bytes_max: u64,
     /// Set when a snapshot has been written, and cleared when the purging task sees the flag.
     written: AtomicBool,
@@ -98,7 +97,6 @@ impl Growth {
         self.notify.notify_one();
     }
 
-    /// Whether a snapshot is due.
     pub fn is_due(&self) -> bool {
         self.entries.is_full() || self.bytes.is_full()
     }
@@ -175,7 +173,7 @@ impl Count {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -52,7 +52,7 @@ pub struct StoredIdentity {
     /// The current record. The lock is held during a write, so that concurrent changes can't
     /// overwrite each other.
     newest: Arc<Mutex<Identity>>,
-    instance: InstanceId,
+    pub instance: InstanceId,
     log: LogStore,
 }
 
@@ -63,18 +63,11 @@ impl StoredIdentity {
         Self { newest: Arc::new(Mutex::new(identity)), instance, log }
     }
 
-    pub fn instance(&self) -> &InstanceId {
-        &self.instance
-    }
-
     pub async fn get(&self) -> Identity {
         self.newest.lock().await.clone()
     }
 
     /// Changes the identity. Durable when this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let mut identity = self.newest.lock().await;
         change(&mut identity);

@@ -7,6 +7,8 @@ pub mod free_space;
 pub mod growth;
 pub mod identity;
 pub mod log_store;
+#[cfg(madsim)]
+pub mod read_log;
 pub mod snapshots;
 pub mod stall;
 pub mod state_machine;

@@ -37,14 +37,9 @@ const QUICK_CHECKS: u32 = CHECKS / 2;
 /// with a flaky disk from standing in every election.
 const STEADY_CHECKS: u32 = 4 * CHECKS;
 
-/// Tracks whether a node's disk completes the log's writes. Clones share their state.
-#[derive(Clone, Default)]
-pub struct Stall {
-    inner: Arc<Inner>,
-}
-
+/// Tracks whether a node's disk completes the log's writes.
 #[derive(Default)]
-struct Inner {
+pub struct Stall {
     /// Counts the starts and the ends of batches, so the count is odd while a batch is being
     /// written.
     batches: AtomicU64,
@@ -61,10 +56,8 @@ struct Inner {
     changed: Notify,
 }
 
-/// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transition {
-    /// The disk has stalled.
     Stalled,
     /// The disk has been quick for long enough.
     Steady,
@@ -79,7 +72,6 @@ pub struct LogPosition {
     pub applied: u64,
 }
 
-/// The results of the checks so far.
 #[derive(Debug, Default)]
 struct Checks {
     /// The value of the batch counter at the last check.
@@ -103,7 +95,7 @@ pub struct Waiting<'a>(&'a Stall);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.inner.waiting.fetch_sub(1, Ordering::SeqCst);
+        self.0.waiting.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -127,61 +119,60 @@ impl Checks {
 impl Stall {
     /// Records the start of a batch. Only the log's writer calls this and [`Stall::ended`].
     pub fn begun(&self) {
-        self.inner.batches.fetch_add(1, Ordering::AcqRel);
+        self.batches.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Records that the batch is on the disk, or has failed.
     pub fn ended(&self) {
-        self.inner.batches.fetch_add(1, Ordering::AcqRel);
+        self.batches.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Adds a sync's duration to the moving average.
-    #[cfg(not(madsim))]
     pub fn synced(&self, took: Duration) {
         let (average, took) = (self.sync_us(), u64::try_from(took.as_micros()).unwrap_or(0));
-        self.inner.sync_us.store(if average == 0 { took } else { (average * 3 + took) / 4 }, Ordering::Relaxed);
+        self.sync_us.store(if average == 0 { took } else { (average * 3 + took) / 4 }, Ordering::Relaxed);
     }
 
     /// The moving average of the syncs, in microseconds; 0 before the first.
     pub fn sync_us(&self) -> u64 {
-        self.inner.sync_us.load(Ordering::Relaxed)
+        self.sync_us.load(Ordering::Relaxed)
     }
 
     /// Returns a guard. While the guard exists, raft counts as waiting for the disk.
     pub fn wait(&self) -> Waiting<'_> {
-        self.inner.waiting.fetch_add(1, Ordering::SeqCst);
+        self.waiting.fetch_add(1, Ordering::SeqCst);
         if self.is_stalled() {
-            self.inner.changed.notify_waiters();
+            self.changed.notify_waiters();
         }
         Waiting(self)
     }
 
     /// Whether a batch is being written.
-    #[cfg(all(test, not(madsim)))]
+    #[cfg(test)]
     pub fn is_under_way(&self) -> bool {
-        self.inner.batches.load(Ordering::Acquire) % 2 == 1
+        self.batches.load(Ordering::Acquire) % 2 == 1
     }
 
     /// Whether a batch has been in progress for too long.
     pub fn is_stalled(&self) -> bool {
-        self.inner.stalled.load(Ordering::SeqCst)
+        self.stalled.load(Ordering::SeqCst)
     }
 
     /// Whether this disk stalls while the other members' disks work. This node doesn't lead
     /// meanwhile.
     pub fn is_aside(&self) -> bool {
-        self.inner.aside.load(Ordering::Acquire)
+        self.aside.load(Ordering::Acquire)
     }
 
     /// Whether the disk is stalled, or has stalled recently.
     pub fn is_unsteady(&self) -> bool {
-        self.inner.unsteady.load(Ordering::Acquire)
+        self.unsteady.load(Ordering::Acquire)
     }
 
     /// Returns a future that resolves when the disk's state may have changed. Create it before
     /// reading the state, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
-        self.inner.changed.notified()
+        self.changed.notified()
     }
 
     /// Waits until raft itself is blocked on a stalled disk. In that state, this node applies
@@ -190,7 +181,7 @@ impl Stall {
         loop {
             let mut changed = pin!(self.changed());
             changed.as_mut().enable();
-            if self.is_stalled() && self.inner.waiting.load(Ordering::SeqCst) > 0 {
+            if self.is_stalled() && self.waiting.load(Ordering::SeqCst) > 0 {
                 return;
             }
             changed.await;
@@ -199,19 +190,16 @@ impl Stall {
 
     /// Checks the disk and returns any change of state.
     fn check(&self, checks: &mut Checks, log_position: LogPosition) -> Option<Transition> {
-        checks.add(self.inner.batches.load(Ordering::Acquire), log_position);
+        checks.add(self.batches.load(Ordering::Acquire), log_position);
         // Require one extra check: the batch began at an unknown time before the first check that
         // saw it.
         let stalled = checks.under_way > CHECKS;
         let unsteady = stalled || (self.is_unsteady() && checks.quick < STEADY_CHECKS);
-        let was_unsteady = self.inner.unsteady.swap(unsteady, Ordering::AcqRel);
+        let was_unsteady = self.unsteady.swap(unsteady, Ordering::AcqRel);
         let aside = stalled && checks.others_commit;
-        let was_aside = self.inner.aside.swap(aside, Ordering::AcqRel);
-        if self.inner.stalled.swap(stalled, Ordering::SeqCst) != stalled
-            || was_aside != aside
-            || was_unsteady != unsteady
-        {
-            self.inner.changed.notify_waiters();
+        let was_aside = self.aside.swap(aside, Ordering::AcqRel);
+        if self.stalled.swap(stalled, Ordering::SeqCst) != stalled || was_aside != aside || was_unsteady != unsteady {
+            self.changed.notify_waiters();
         }
         match (was_unsteady, unsteady) {
             (false, true) => Some(Transition::Stalled),
@@ -225,7 +213,7 @@ impl Stall {
     /// The limit is the shortest election timeout. A candidate waits that long for a vote, which
     /// needs a sync, so a node with a slower disk can't take part in elections. A stall below the
     /// limit is better waited out, because a leader change would take about as long.
-    pub async fn watch(self, limit: Duration, log_position: impl Fn() -> LogPosition, stopping: Stopping) {
+    pub async fn watch(self: Arc<Self>, limit: Duration, log_position: impl Fn() -> LogPosition, stopping: Stopping) {
         let pause = limit / CHECKS;
         let mut checks = Checks::default();
         while stopping.run(Runtime::sleep(pause)).await.is_some() {
@@ -250,13 +238,13 @@ impl Stall {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[derive(Default)]
     struct Disk {
-        stall: Stall,
+        stall: Arc<Stall>,
         checks: Checks,
     }
 
@@ -269,11 +257,6 @@ mod tests {
         /// Runs checks like [`Disk::run_checks`], with these log indexes.
         fn run_checks_at(&mut self, times: u32, log_position: LogPosition) -> Vec<Transition> {
             (0..times).filter_map(|_| self.stall.check(&mut self.checks, log_position)).collect()
-        }
-
-        fn batch(&self) {
-            self.stall.begun();
-            self.stall.ended();
         }
     }
 
@@ -344,7 +327,8 @@ mod tests {
         assert!(!disk.stall.is_stalled() && disk.stall.is_unsteady());
         // The disk is idle, or writes only quick batches.
         assert_eq!(disk.run_checks(STEADY_CHECKS / 2), []);
-        disk.batch();
+        disk.stall.begun();
+        disk.stall.ended();
         assert_eq!(disk.run_checks(STEADY_CHECKS / 2 - 2), []);
         assert_eq!(disk.run_checks(1), [Transition::Steady]);
         assert!(!disk.stall.is_unsteady());

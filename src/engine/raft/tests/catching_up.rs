@@ -14,7 +14,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::harness::{Disks, Plan, Running, leader, propose, put, put_everywhere, put_many, start, stop_all, until};
+use super::harness::*;
 use crate::NodeSettings;
 
 const VALUES: usize = 40;
@@ -68,7 +68,7 @@ async fn write_snapshots(nodes: &[Running], snapshots: usize) {
 /// Member 3 misses entries that are purged, and returns. The leader writes `snapshots` more
 /// snapshots during the transfer.
 async fn catches_up(loses_disk: bool, snapshots: usize) {
-    let mut plan = Plan { snapshot_entries: 20, keep_entries: 0, ..Plan::new(4, Disks::memory(3)) };
+    let mut plan = Plan { snapshot_entries: 20, keep_entries: 0, ..Plan::in_memory(4) };
     let behind_relay = plan.addresses.pop().unwrap();
     let mut nodes = plan.start_settled().await;
     nodes.pop().unwrap().stop().await;

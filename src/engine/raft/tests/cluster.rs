@@ -7,14 +7,11 @@ use ringfence_consensus::{
     Admin, AdminDone, AdminError, Consensus as _, ForwardError, Member, Membership as _, ProposeError,
 };
 
-use super::harness::{
-    Disks, PATIENCE, Plan, applied, leader, once_ready, propose, put, put_everywhere, same_everywhere, stop_all, until,
-    value,
-};
+use super::harness::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_survive_the_loss_of_the_leader_and_restarts() {
-    let plan = Plan::new(3, Disks::sled());
+    let plan = Plan::on_sled(3);
     let mut nodes = plan.start_cluster().await;
     for n in 0..20 {
         propose(&nodes, vec![put(&format!("a{n}"), format!("{n}"))]).await;
@@ -22,9 +19,8 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
     put_everywhere(&nodes, "last", "before").await;
 
     // Stop the leader. The others keep accepting writes.
-    let at = leader(&nodes).await;
-    let gone = nodes.remove(at);
-    let id = gone.node.status().id;
+    let gone = nodes.remove(leader(&nodes).await);
+    let id = gone.id();
     gone.stop().await;
     let index = propose(&nodes, vec![put("last", "after")]).await;
     same_everywhere(&nodes, index).await;
@@ -48,13 +44,9 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_forwards_requests_and_refuses_to_propose() {
-    let plan = Plan::new(3, Disks::memory(3));
-    let nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let leads = nodes[at].node.status().id;
-    let follower = &nodes[(at + 1) % 3];
-    until("the follower knows the leader", || follower.node.leadership().leader == Some(leads)).await;
+    let plan = Plan::in_memory(3);
+    let (leading, others) = plan.start_three().await;
+    let (leads, follower) = (leading.id(), &others[0]);
 
     let refused = follower.node.propose(ringfence_core::Entry::default()).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leads) }));
@@ -66,21 +58,17 @@ async fn a_follower_forwards_requests_and_refuses_to_propose() {
     assert!(follower.node.forward_status(leads, PATIENCE).await.unwrap().reachable);
     let unknown = follower.node.forward_read_index(9, PATIENCE).await;
     assert!(matches!(unknown, Err(ForwardError::Unreachable(_))), "{unknown:?}");
-
-    stop_all(nodes).await;
+    stop_all(others.into_iter().chain([leading])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lagging_follower_gets_a_snapshot() {
-    let mut plan = Plan::new(3, Disks::sled());
-    plan.snapshot_entries = 20;
-    plan.keep_entries = 0;
+    let plan = Plan { snapshot_entries: 20, keep_entries: 0, ..Plan::on_sled(3) };
     let mut nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
 
-    let at = (leader(&nodes).await + 1) % 3;
-    let gone = nodes.remove(at);
-    let id = gone.node.status().id;
+    let gone = nodes.remove((leader(&nodes).await + 1) % 3);
+    let id = gone.id();
     let had = gone.replica.applied();
     gone.stop().await;
 
@@ -107,7 +95,7 @@ async fn a_lagging_follower_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_added_promoted_made_leader_and_removed() {
-    let plan = Plan::new(4, Disks::memory(4));
+    let plan = Plan::in_memory(4);
     let mut nodes = plan.start_founders(3).await;
     propose(&nodes, vec![put("a", "1")]).await;
     nodes.push(plan.start(4).await);
@@ -138,21 +126,16 @@ async fn members_are_added_promoted_made_leader_and_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_quorum_stops_acting_as_leader_and_fails_writes_early() {
-    let plan = Plan::new(3, Disks::memory(3));
-    let mut nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let leads = nodes.remove(at).node;
-    let id = leads.status().id;
+    let plan = Plan::in_memory(3);
+    let (leading, [first, second]) = plan.start_three().await;
+    let (leads, id) = (&leading.node, leading.id());
     until("a majority answers the leader", || leads.status().leader == Some(id)).await;
 
     // One live follower makes a quorum; the leader alone doesn't.
-    nodes.pop().unwrap().node.die().await;
-    let entry = |key| ringfence_core::Entry { requests: vec![put(key, "2")], ..ringfence_core::Entry::default() };
+    second.node.die().await;
     leads.propose(entry("b")).await.unwrap();
     until("a majority still answers the leader", || leads.status().leader == Some(id)).await;
-    let left = nodes.pop().unwrap().node;
-    left.die().await;
+    first.node.die().await;
     // No follower receives this entry. The caller gets an unknown outcome long before the quorum
     // timeout.
     assert_eq!(leads.propose(entry("c")).await, Err(ProposeError::Unknown));
@@ -165,13 +148,10 @@ async fn a_leader_without_a_quorum_stops_acting_as_leader_and_fails_writes_early
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_starts_alone_reports_no_leader() {
-    let plan = Plan::new(3, Disks::memory(3));
-    let nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let (id, follows) = (at as u64 + 1, (at as u64 + 1) % 3 + 1);
-    until("the follower hears its leader", || nodes[follows as usize - 1].node.status().leader == Some(id)).await;
-    for running in nodes {
+    let plan = Plan::in_memory(3);
+    let (leads, [follower, other]) = plan.start_three().await;
+    let follows = follower.id();
+    for running in [follower, other, leads] {
         running.node.die().await;
     }
     // The vote on the follower's disk still names the leader, which is dead.
@@ -182,7 +162,7 @@ async fn a_follower_that_starts_alone_reports_no_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_member_is_its_own_quorum() {
-    let plan = Plan::new(1, Disks::memory(1));
+    let plan = Plan::in_memory(1);
     let nodes = plan.start_cluster().await;
     leader(&nodes).await;
     // Wait long enough for a leader to notice that no follower answers.
@@ -193,28 +173,24 @@ async fn a_single_member_is_its_own_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transfer_without_a_target_returns_the_new_leader() {
-    let plan = Plan::new(3, Disks::memory(3));
-    let nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let leads = nodes[at].node.status().id;
+    let plan = Plan::in_memory(3);
+    let (leading, others) = plan.start_three().await;
     // Ask through a follower, which may get the response before it hears from the new leader.
-    let follower = &nodes[(at + 1) % 3];
-    until("the follower knows the leader", || follower.node.leadership().leader == Some(leads)).await;
+    let (leads, follower) = (leading.id(), &others[0]);
     let done = follower.node.forward_admin(leads, Admin::TransferLeader { id: 0 }, PATIENCE).await.unwrap();
     let successor_id = done.leader.expect("it doesn't say who leads");
     assert_ne!(successor_id, leads);
-    until("the heir leads", || nodes[successor_id as usize - 1].node.leadership().is_me).await;
-    stop_all(nodes).await;
+    until("the heir leads", || of(&others, successor_id).node.leadership().is_me).await;
+    stop_all(others.into_iter().chain([leading])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let mut nodes = plan.start_settled().await;
 
     let at = leader(&nodes).await;
-    let id = nodes[at].node.status().id;
+    let id = nodes[at].id();
     plan.disks.disk(id).fail_syncs(true);
     let failed = nodes[at].node.failed();
     let _ = nodes[at].node.propose(ringfence_core::Entry::default()).await;
@@ -242,27 +218,21 @@ async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_watched_and_handed_over() {
-    let plan = Plan::new(3, Disks::memory(3));
-    let mut nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let other = nodes[(at + 1) % 3].node.clone();
-    let id = nodes[at].node.status().id;
-    until("the follower knows the leader", || other.leadership().leader == Some(id)).await;
+    let plan = Plan::in_memory(3);
+    let (gone, nodes) = plan.start_three().await;
+    let other = &nodes[0].node;
     let seen = other.leadership();
-    let gone = nodes.remove(at);
     gone.stop().await;
     let changed = tokio::time::timeout(PATIENCE, other.leadership_changed(&seen)).await.expect("it never changes");
     assert_ne!(changed, seen);
     leader(&nodes).await;
-    tokio::time::timeout(Duration::from_secs(30), stop_all(nodes))
-        .await
-        .expect("stopping without a leader takes for ever");
+    let stopped = tokio::time::timeout(Duration::from_secs(30), stop_all(nodes)).await;
+    stopped.expect("stopping without a leader takes for ever");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_is_noticed_by_its_closed_connection() {
-    let mut plan = Plan::new(3, Disks::memory(3));
+    let mut plan = Plan::in_memory(3);
     // The test gives up long before this timeout, so only the closed connection can cause an
     // election.
     plan.election_timeout_ms = 10 * PATIENCE.as_millis() as u64;
@@ -278,9 +248,8 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     };
     tokio::time::timeout(Duration::from_secs(120), wait).await.expect("a node wins");
     put_everywhere(&nodes, "a", "1").await;
-    let at = leader(&nodes).await;
-    let gone = nodes.remove(at);
-    let id = gone.node.status().id;
+    let gone = nodes.remove(leader(&nodes).await);
+    let id = gone.id();
     for running in &nodes {
         until("everyone follows", || running.node.leadership().leader == Some(id)).await;
     }

@@ -14,11 +14,11 @@ use openraft::{
     raft::{AppendEntriesRequest, VoteRequest},
 };
 
-use super::harness::{CLUSTER, Disks, PATIENCE, Plan, network, stop_all};
+use super::{fixtures::blank, harness::*};
 use crate::{
     network::{append::Transport, forward::Forwarder, pool::Pool},
     replication::search::Search,
-    types::{Addresses, LeaderId, LogEntry, LogId, Payload, TypeConfig, Vote},
+    types::{Addresses, LeaderId, LogId, TypeConfig, Vote},
 };
 
 /// A port that accepts connections, counts them and closes them.
@@ -57,8 +57,12 @@ impl Port {
 }
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
-    let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: true };
-    AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
+    AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,9 +110,9 @@ async fn a_founder_asks_for_no_vote_until_it_takes_part() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replication_uses_a_link_if_the_member_supports_links() {
-    let plan = Plan::new(1, Disks::memory(1));
+    let plan = Plan::in_memory(1);
     let nodes = plan.start_cluster().await;
-    let pool = Pool::new(CLUSTER, 2, Duration::from_secs(1));
+    let pool = Pool::new(CLUSTER, 2, Duration::from_secs(1), Default::default());
     let transport = pool.log_transport(&plan.member(1).peer_address).await.unwrap();
     assert!(matches!(transport, Transport::Link(_)));
     stop_all(nodes).await;
@@ -116,18 +120,18 @@ async fn replication_uses_a_link_if_the_member_supports_links() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_probes_beyond_a_followers_known_committed_entry_need_a_call() {
-    let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Duration::ZERO));
+    let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Duration::ZERO, Default::default()));
     let follower = Forwarder { pool: &pool, to: 2, address: &port.address.to_string(), deadline: PATIENCE };
     let entry = |index| LogId { leader_id: LeaderId { term: 1, node_id: 3 }, index };
     let probe = |index| AppendEntriesRequest {
         vote: Vote::new_committed(2, 1),
         prev_log_id: Some(entry(index - 1)),
-        entries: vec![LogEntry { log_id: entry(index), payload: Payload::Blank }],
+        entries: vec![blank(entry(index))],
         leader_commit: Some(entry(100)),
     };
     let mut search = Search::Above(Some(entry(100)));
-    assert_eq!(search.probe(&follower, &probe(100)).await.unwrap().unwrap(), Some(entry(100)));
+    assert_eq!(search.probe(&follower, &probe(100), false).await.unwrap().unwrap(), Some(entry(100)));
     assert_eq!(port.connections().await, 0);
-    assert!(search.probe(&follower, &probe(101)).await.is_err());
-    assert!(search.probe(&follower, &probe(50)).await.is_err(), "the follower may have another disk by now");
+    assert!(search.probe(&follower, &probe(101), false).await.is_err());
+    assert!(search.probe(&follower, &probe(50), false).await.is_err(), "the follower may have another disk by now");
 }

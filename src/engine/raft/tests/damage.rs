@@ -13,12 +13,15 @@ use std::{
 use openraft::RaftLogReader;
 use ringfence_consensus::Membership as _;
 
-use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, stop_all, until, value};
+use super::{
+    fixtures::{open_disk, scratch},
+    harness::*,
+};
 use crate::{
-    DataPlace, NodeSettings, StartError,
+    DataPlace, StartError,
     membership::participation::{Participation, Stage},
     offline::check,
-    storage::{disk, log_store::scan::Scan},
+    storage::log_store::scan::Scan,
     types::{LogId, Vote},
 };
 
@@ -94,8 +97,7 @@ enum Start {
 }
 
 async fn start(directory: &Path) -> Start {
-    let settings = NodeSettings::new(CLUSTER, 1, ([127, 0, 0, 1], 0).into(), DataPlace::Directory(directory.into()));
-    let mut disk = match disk::open(&settings, Arc::default()) {
+    let mut disk = match open_disk(1, DataPlace::Directory(directory.into())) {
         Ok(disk) => disk,
         Err(StartError::Damaged { place, .. }) if Path::new(&place).starts_with(directory) => return Start::Refused,
         Err(StartError::OtherNode { .. }) => return Start::OfAnotherNode,
@@ -117,7 +119,7 @@ async fn start(directory: &Path) -> Start {
 
 /// Returns the directories of members 1 and 2 of a cluster. Member 2 has missed the last writes.
 async fn members(snapshot_bytes: u64, snapshot_entries: u64) -> (Image, Image) {
-    let plan = Plan { snapshot_bytes, snapshot_entries, keep_entries: 0, ..Plan::new(3, Disks::sled()) };
+    let plan = Plan { snapshot_bytes, snapshot_entries, keep_entries: 0, ..Plan::on_sled(3) };
     let mut nodes = plan.start_cluster().await;
     for n in 0..40 {
         let index = propose(&nodes, vec![put(&format!("k{n}"), "v")]).await;
@@ -130,12 +132,6 @@ async fn members(snapshot_bytes: u64, snapshot_entries: u64) -> (Image, Image) {
     until("the log is purged", || snapshot_entries > 40 || nodes[0].node.status().purged > 0).await;
     stop_all(nodes).await;
     (Image::of(&plan.disks.directory(1)), Image::of(&plan.disks.directory(2)))
-}
-
-/// Creates a temporary directory, in memory if possible. These tests cut no power, and real syncs
-/// would take most of their time.
-fn scratch() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
@@ -192,7 +188,7 @@ async fn every_combination_of_damaged_files_with_a_purged_log() {
 }
 
 async fn stopped_in_memory() -> Plan {
-    let plan = Plan { snapshot_entries: 10, keep_entries: 0, ..Plan::new(1, Disks::memory(1)) };
+    let plan = Plan { snapshot_entries: 10, keep_entries: 0, ..Plan::in_memory(1) };
     let nodes = plan.start_cluster().await;
     let wait = async {
         while nodes[0].node.status().purged == 0 {
@@ -210,11 +206,11 @@ async fn a_simulated_disk_gets_the_same_verdict() {
     let disk = plan.disks.disk(1);
     let copy = disk.copy();
     disk.lose_log();
-    let error = plan.try_start(1).await.err().unwrap().to_string();
+    let error = super::harness::start(plan.settings(1)).await.err().unwrap().to_string();
     assert!(error.contains("log: it is empty, although snapshots exist"), "{error}");
     disk.roll_back_to(&copy);
     disk.lose_snapshots();
-    let error = plan.try_start(1).await.err().unwrap().to_string();
+    let error = super::harness::start(plan.settings(1)).await.err().unwrap().to_string();
     assert!(error.contains("no whole snapshot covers"), "{error}");
     disk.roll_back_to(&copy);
     let running = plan.start(1).await;
@@ -226,7 +222,7 @@ async fn a_simulated_disk_gets_the_same_verdict() {
 /// committed, and a rolled-back majority could replace that write without raising an alarm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_member_stores_that_its_last_entry_is_committed() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let nodes = plan.start_cluster().await;
     let index = propose(&nodes, vec![put("k", "last")]).await;
     let durable = |id| Scan::of(&plan.disks.disk(id).copy().open()).unwrap();
@@ -237,11 +233,11 @@ async fn an_idle_member_stores_that_its_last_entry_is_committed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_directory_is_deleted_stops() {
-    let plan = Plan::new(1, Disks::sled());
+    let plan = Plan::on_sled(1);
     let nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("k", "v")]).await;
     fs::remove_dir_all(plan.disks.directory(1)).unwrap();
-    let ending = tokio::time::timeout(super::harness::PATIENCE, nodes[0].node.failed()).await.unwrap();
+    let ending = tokio::time::timeout(PATIENCE, nodes[0].node.failed()).await.unwrap();
     assert!(ending.message.contains("deleted or moved while this member ran"), "{ending:?}");
     stop_all(nodes).await;
 }
@@ -255,7 +251,7 @@ fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
 async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     // Snapshots are built only when this test requests one, so no build is in progress while the
     // test damages the files.
-    let plan = Plan { keep_entries: 0, ..Plan::new(3, Disks::sled()) };
+    let plan = Plan { keep_entries: 0, ..Plan::on_sled(3) };
     let mut nodes = plan.start_cluster().await;
     let behind = propose(&nodes, vec![put("k", "old")]).await;
     applied(&nodes[2], behind).await;

@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use ringfence_consensus::{AlarmKind, Consensus as _, Membership as _};
 use ringfence_core::Entry;
 
-use super::{files::copy_directory, harness::*};
+use super::{fixtures::copy_directory, harness::*};
 
 /// Changes a node's state without a log entry, as a bug in `apply` would.
 fn corrupt(running: &Running, value: &'static str) {
@@ -21,7 +21,7 @@ async fn quarantined(running: &Running) {
 /// Stops a follower, copies its directory, and restarts the follower. Returns the follower's id.
 async fn copy_a_follower(plan: &Plan, nodes: &mut Vec<Running>, to: &Path) -> u64 {
     let follower = nodes.remove((leader(nodes).await + 1) % nodes.len());
-    let id = follower.node.status().id;
+    let id = follower.id();
     kill(follower).await;
     copy_directory(&plan.disks.directory(id), to);
     nodes.push(plan.start(id).await);
@@ -36,13 +36,13 @@ async fn roll_back(plan: &Plan, id: u64, copy: &Path) -> Running {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
-    let plan = Plan::new(3, Disks::sled());
+    let plan = Plan::on_sled(3);
     let mut nodes = plan.start_settled().await;
     let at = leader(&nodes).await;
     corrupt(&nodes[at], "x");
     propose(&nodes, vec![put("next", "1")]).await;
     let odd = nodes.remove(at);
-    let id = odd.node.status().id;
+    let id = odd.id();
     quarantined(&odd).await;
     let index = propose(&nodes, vec![put("without it", "1")]).await;
     assert!(odd.node.read_index().await.is_err());
@@ -66,14 +66,14 @@ async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_that_agrees_all_keep_voting() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let nodes = plan.start_settled().await;
     nodes.iter().zip(["x", "y", "z"]).for_each(|(running, value)| corrupt(running, value));
     propose(&nodes, vec![put("next", "1")]).await;
     let differs = |running: &&Running| alarms(running) == [AlarmKind::Differs];
     until("both followers to notice", || nodes.iter().filter(differs).count() == 2).await;
     for follower in nodes.iter().filter(differs) {
-        let leader = nodes[leader(&nodes).await].node.status().id;
+        let leader = nodes[leader(&nodes).await].id();
         assert!(follower.node.forward_read_index(leader, PATIENCE).await.is_err());
     }
     propose(&nodes, vec![put("still", "1")]).await;
@@ -83,11 +83,11 @@ async fn without_a_majority_that_agrees_all_keep_voting() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() {
-    let (plan, aside) = (Plan::new(3, Disks::sled()), tempfile::tempdir().unwrap());
+    let (plan, aside) = (Plan::on_sled(3), tempfile::tempdir().unwrap());
     let (mut nodes, copy) = (plan.start_settled().await, aside.path().join("copy"));
     let rolled_back = copy_a_follower(&plan, &mut nodes, &copy).await;
     let late = nodes.remove(usize::from(nodes[0].node.leadership().is_me));
-    let (late_id, keeper) = (late.node.status().id, nodes[0].node.status().id);
+    let (late_id, keeper) = (late.id(), nodes[0].id());
     kill(late).await;
     for _ in 0..5 {
         applied(&nodes[0], propose(&nodes, vec![put("lost", "1")]).await).await;
@@ -103,12 +103,12 @@ async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() 
     // commit, because `keeper` must not acknowledge entries that it doesn't store.
     let mut nodes = nodes;
     let away = nodes.remove(1 - leader(&nodes).await);
-    let away_id = away.node.status().id;
+    let away_id = away.id();
     kill(away).await;
     let keeper = plan.start(keeper).await;
     until("the difference", || alarms(&keeper) == [AlarmKind::Differs]).await;
     let leading = &nodes[leader(&nodes).await].node;
-    let unsafe_write = leading.propose(Entry { requests: vec![put("alone", "1")], ..Entry::default() });
+    let unsafe_write = leading.propose(entry("alone"));
     assert!(!matches!(tokio::time::timeout(Duration::from_secs(1), unsafe_write).await, Ok(Ok(_))));
 
     nodes.push(plan.start(away_id).await);
@@ -121,7 +121,7 @@ async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_reports_a_follower_that_lost_acknowledged_entries() {
     // The leader must keep its term while the follower restarts.
-    let plan = Plan { election_timeout_ms: 3000, ..Plan::new(3, Disks::sled()) };
+    let plan = Plan { election_timeout_ms: 3000, ..Plan::on_sled(3) };
     let aside = tempfile::tempdir().unwrap();
     let (mut nodes, copy) = (plan.start_settled().await, aside.path().join("copy"));
     let id = copy_a_follower(&plan, &mut nodes, &copy).await;

@@ -4,15 +4,13 @@
 use bytes::Bytes;
 use ringfence_consensus::{Consensus as _, Membership as _};
 
-use super::harness::{
-    Disks, Plan, applied, leader, of, propose, put, put_everywhere, put_many, stop_all, until, value,
-};
+use super::harness::*;
 
 const RESERVE: u64 = 64 << 20;
 const PLENTY: u64 = 10 * RESERVE;
 
 fn plan(nodes: usize) -> Plan {
-    let plan = Plan::new(nodes, Disks::memory(nodes));
+    let plan = Plan::in_memory(nodes);
     (1..=nodes as u64).for_each(|id| plan.disks.disk(id).set_room(PLENTY));
     plan
 }
@@ -22,14 +20,11 @@ async fn a_leader_with_a_full_disk_gives_up_leading_and_returns_as_a_follower() 
     let plan = plan(3);
     let nodes = plan.start_cluster().await;
     let before = propose(&nodes, vec![put("a", "1")]).await;
-    let full = nodes[leader(&nodes).await].node.status().id;
+    let full = nodes[leader(&nodes).await].id();
     applied(of(&nodes, full), before).await;
 
     plan.disks.disk(full).set_room(RESERVE - 1);
-    until("another one leads", || {
-        nodes.iter().any(|other| other.node.status().id != full && other.node.leadership().is_me)
-    })
-    .await;
+    until("another one leads", || nodes.iter().any(|other| other.id() != full && other.node.leadership().is_me)).await;
     let status = of(&nodes, full).node.status();
     assert!(status.disk_full && status.disk_free_bytes == RESERVE - 1, "{status:?}");
     assert_ne!(status.leader, Some(full));
@@ -89,18 +84,14 @@ async fn the_only_voter_waits_for_free_space() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_might_not_fit_is_postponed() {
-    let mut plan = plan(1);
-    plan.snapshot_entries = 10;
+    let plan = Plan { snapshot_entries: 10, ..plan(1) };
     // Leave enough space to continue, but nothing above the reserve for a snapshot.
     plan.disks.disk(1).set_room(RESERVE);
     let nodes = plan.start_cluster().await;
     put_many(&nodes, "a", 30, &[0; 100]).await;
     assert_eq!(nodes[0].node.status().snapshot, 0);
     plan.disks.disk(1).set_room(PLENTY);
-    for n in 0.. {
-        if nodes[0].node.status().snapshot > 0 {
-            break;
-        }
+    for n in (0..).take_while(|_| nodes[0].node.status().snapshot == 0) {
         propose(&nodes, vec![put(&format!("b{}", n % 10), vec![0; 100])]).await;
     }
     stop_all(nodes).await;
@@ -108,8 +99,7 @@ async fn a_snapshot_that_might_not_fit_is_postponed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_postponed_snapshot_is_due_again_after_as_many_bytes() {
-    let mut plan = plan(1);
-    plan.snapshot_bytes = 1000;
+    let plan = Plan { snapshot_bytes: 1000, ..plan(1) };
     plan.disks.disk(1).set_room(RESERVE);
     let nodes = plan.start_cluster().await;
     put_many(&nodes, "a", 30, &[0; 100]).await;

@@ -124,10 +124,10 @@ fn marks_match_the_golden_file() {
     let id = codec::log_id_to(&place(9));
     let identity = pb::Identity { format: 1, cluster: CLUSTER, node: 2, ..pb::Identity::default() };
     let now = [
-        record::seal_mark(Mark::Identity, &identity.encode_to_vec()),
-        record::seal_mark(Mark::Vote, &vote.encode_to_vec()),
-        record::seal_mark(Mark::Committed, &id.encode_to_vec()),
-        record::seal_mark(Mark::Purged, &id.encode_to_vec()),
+        record::seal_mark(Mark::Identity, &identity),
+        record::seal_mark(Mark::Vote, &vote),
+        record::seal_mark(Mark::Committed, &id),
+        record::seal_mark(Mark::Purged, &id),
     ];
     let then = golden("format-1.marks", &now);
     assert_eq!(record::open_mark::<pb::Identity>(Mark::Identity, &then[0]).unwrap(), identity);

@@ -24,12 +24,13 @@ use ringfence_proto::v1;
 use ringfence_replica::Replica;
 use tempfile::TempDir;
 
+pub use super::fixtures::CLUSTER;
+use super::fixtures::open_disk;
 use crate::{
     DataPlace, MemoryDisk, Node, NodeSettings, StartError, membership::participation::Participation,
-    network::pool::Pool, replication::client::Network, storage::disk,
+    network::pool::Pool, replication::client::Network,
 };
 
-pub const CLUSTER: u64 = 0xc1;
 /// The timeout of each wait, far longer than any step takes. A test that waits this long has
 /// failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -74,7 +75,6 @@ impl Forwards for FakeService {
     }
 }
 
-/// A running node with its replica.
 pub struct Running {
     pub node: Node,
     pub replica: Arc<Replica>,
@@ -82,6 +82,10 @@ pub struct Running {
 }
 
 impl Running {
+    pub fn id(&self) -> u64 {
+        self.node.status().id
+    }
+
     pub async fn stop(self) {
         self.node.stop().await;
         // Break the reference cycle between the node and the fake service.
@@ -96,14 +100,6 @@ pub enum Disks {
 }
 
 impl Disks {
-    pub fn sled() -> Self {
-        Self::Sled(tempfile::tempdir().unwrap())
-    }
-
-    pub fn memory(nodes: usize) -> Self {
-        Self::Memory((0..nodes).map(|_| MemoryDisk::new()).collect())
-    }
-
     fn place(&self, id: u64) -> DataPlace {
         match self {
             Self::Sled(directory) => DataPlace::Directory(directory.path().join(format!("node{id}"))),
@@ -153,13 +149,21 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(nodes: usize, disks: Disks) -> Self {
+    fn new(nodes: usize, disks: Disks) -> Self {
         let addresses = (0..nodes).map(|_| address()).collect();
         // Use a long timeout: the test machine may be busy, and needless elections would only slow
         // the tests down.
         let election_timeout_ms = 1000;
         let (snapshot_entries, keep_entries, snapshot_bytes) = (100_000, 10_000, 64 << 20);
         Self { disks, addresses, snapshot_entries, keep_entries, snapshot_bytes, election_timeout_ms }
+    }
+
+    pub fn in_memory(nodes: usize) -> Self {
+        Self::new(nodes, Disks::Memory((0..nodes).map(|_| MemoryDisk::new()).collect()))
+    }
+
+    pub fn on_sled(nodes: usize) -> Self {
+        Self::new(nodes, Disks::Sled(tempfile::tempdir().unwrap()))
     }
 
     pub fn settings(&self, id: u64) -> NodeSettings {
@@ -180,12 +184,8 @@ impl Plan {
         Member { id, client_address: settings.client_address, peer_address: settings.peer_address, voter: true }
     }
 
-    pub async fn try_start(&self, id: u64) -> Result<Running, StartError> {
-        start(self.settings(id)).await
-    }
-
     pub async fn start(&self, id: u64) -> Running {
-        self.try_start(id).await.unwrap()
+        start(self.settings(id)).await.unwrap()
     }
 
     pub async fn start_cluster(&self) -> Vec<Running> {
@@ -199,10 +199,11 @@ impl Plan {
         nodes
     }
 
-    /// Starts a settled cluster of three. Returns the leader and the followers.
+    /// Starts a settled cluster of three. Returns the leader, and the followers once they know it.
     pub async fn start_three(&self) -> (Running, [Running; 2]) {
         let mut nodes = self.start_settled().await;
         let leads = nodes.remove(leader(&nodes).await);
+        until("all know the leader", || nodes.iter().all(|it| it.node.leadership().leader == Some(leads.id()))).await;
         (leads, nodes.try_into().ok().unwrap())
     }
 
@@ -231,18 +232,11 @@ pub async fn start(settings: NodeSettings) -> Result<Running, StartError> {
 
 /// Waits until one of the nodes leads, and returns its position in `nodes`.
 pub async fn leader(nodes: &[Running]) -> usize {
-    let mut at = None;
-    until("a node leads", || {
-        at = nodes.iter().position(|running| running.node.leadership().is_me);
-        at.is_some()
-    })
-    .await;
-    at.unwrap()
+    found("a node leads", || nodes.iter().position(|running| running.node.leadership().is_me)).await
 }
 
-/// The node with this id.
 pub fn of(nodes: &[Running], id: u64) -> &Running {
-    nodes.iter().find(|running| running.node.status().id == id).expect("the node")
+    nodes.iter().find(|running| running.id() == id).expect("the node")
 }
 
 /// Waits until all nodes have applied this entry, and checks that they came to the same state.
@@ -263,6 +257,11 @@ pub async fn stop_all(nodes: impl IntoIterator<Item = Running>) {
 pub fn put(key: &str, value: impl Into<Bytes>) -> Request {
     let put = Put::new(Bytes::copy_from_slice(key.as_bytes()), value);
     Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }).into()
+}
+
+/// Returns an entry that writes a key.
+pub fn entry(key: &str) -> Entry {
+    Entry { requests: vec![put(key, "2")], ..Entry::default() }
 }
 
 /// Proposes the requests on the current leader, and retries until that succeeds. A retry may apply
@@ -297,12 +296,20 @@ pub fn value(running: &Running, key: &str) -> Option<Bytes> {
 
 /// Waits until the condition holds.
 pub async fn until(what: &str, mut so: impl FnMut() -> bool) {
+    found(what, || so().then_some(())).await;
+}
+
+/// Waits until `look` returns a value.
+pub async fn found<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let wait = async {
-        while !so() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+        loop {
+            match look() {
+                Some(value) => return value,
+                None => tokio::time::sleep(Duration::from_millis(5)).await,
+            }
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "never: {what}");
+    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never: {what}"))
 }
 
 /// Retries an admin request until the leader accepts it. A new leader refuses such requests until
@@ -326,14 +333,12 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
 /// Builds the network layer of member 1, with an empty disk, for tests that impersonate that
 /// member.
 pub async fn network(pause: Duration) -> Network {
-    let address = SocketAddr::from(([127, 0, 0, 1], 0));
-    let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));
-    let disk = disk::open(&settings, Arc::default()).unwrap();
+    let disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
     let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
         disks: crate::storage::disk_records::DiskRecords::open(&disk).await,
-        pool: Pool::new(CLUSTER, 1, pause),
+        pool: Pool::new(CLUSTER, 1, pause, Default::default()),
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
         participation,

@@ -43,7 +43,7 @@ async fn grown(plan: &Plan) -> Vec<Running> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrongly_founded_cluster_and_the_original_refuse_each_other() {
-    let plan = Plan::new(3, Disks::sled());
+    let plan = Plan::on_sled(3);
     for running in grown(&plan).await {
         kill(running).await;
     }
@@ -64,9 +64,9 @@ async fn a_wrongly_founded_cluster_and_the_original_refuse_each_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
-    let plan = Plan::new(1, Disks::memory(1));
+    let plan = Plan::in_memory(1);
     let nodes = lone_founder(&plan, 7).await;
-    let pool = Pool::new(CLUSTER, 2, PATIENCE);
+    let pool = Pool::new(CLUSTER, 2, PATIENCE, Default::default());
     let mut client = pool.client(&plan.member(1).peer_address, Lane::Forward).unwrap();
     let record = DiskRecord { node: 1, disk: 1, since: Some(LogId { term: 100, node: 2, index: 100 }) };
     let status =

@@ -11,15 +11,14 @@ use openraft::{
 use ringfence_consensus::Membership as _;
 use ringfence_replica::Replica;
 
-use super::harness::{Disks, PATIENCE, Plan, Running, applied, network, until};
+use super::{
+    fixtures::{blank, log_id as at},
+    harness::*,
+};
 use crate::{
     replication::client::{Link, Network},
-    types::{Addresses, LeaderId, LogEntry, LogId, Payload, SnapshotMeta, TypeConfig, Vote},
+    types::{Addresses, LogId, SnapshotMeta, TypeConfig, Vote},
 };
-
-fn at(term: u64, index: u64) -> LogId {
-    LogId { leader_id: LeaderId { term, node_id: 1 }, index }
-}
 
 /// Impersonates node 1 as the leader of node 2.
 struct Leader {
@@ -39,7 +38,7 @@ impl Leader {
     /// Sends the entries that follow `previous`, up to index `last`, all with this term.
     async fn append(&mut self, term: u64, previous: Option<LogId>, last: u64, committed: u64) {
         let first = previous.map_or(0, |previous| previous.index + 1);
-        let entries = (first..=last).map(|index| LogEntry { log_id: at(term, index), payload: Payload::Blank });
+        let entries = (first..=last).map(|index| blank(at(term, index)));
         let request = AppendEntriesRequest::<TypeConfig> {
             vote: Vote::new_committed(term, 1),
             prev_log_id: previous,
@@ -56,7 +55,7 @@ impl Leader {
         let meta = SnapshotMeta { last_log_id: Some(at(term, last)), last_membership: Default::default() };
         self.network.snapshots.write(&meta, &replica.state().1).unwrap();
         let (meta, snapshot) = self.network.snapshots.current().unwrap();
-        let snapshot = openraft::type_config::alias::SnapshotOf::<TypeConfig, _> { meta, snapshot };
+        let snapshot = crate::storage::snapshots::Snapshot { meta, snapshot };
         let mut link = self.network.new_snapshot_client(2, &self.member).await;
         let vote = Vote::new_committed(term, 1);
         let sent = link.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(PATIENCE)).await;
@@ -65,7 +64,7 @@ impl Leader {
 }
 
 async fn follower() -> (Plan, Running, Leader) {
-    let plan = Plan::new(2, Disks::memory(2));
+    let plan = Plan::in_memory(2);
     let follower = plan.start(2).await;
     follower.node.take_part().await;
     let leader = Leader::of(&plan).await;

@@ -3,7 +3,7 @@
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Ineligibility, Ineligible, Membership as _};
 
-use super::harness::{Disks, Plan, Running, applied, once_ready, propose, put, put_everywhere, stop_all, until};
+use super::harness::*;
 
 const RESERVE: u64 = 64 << 20;
 
@@ -18,9 +18,9 @@ fn reasons(refused: Result<AdminDone, AdminError>) -> Vec<(u64, Ineligibility)> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_is_down_is_not_handed_leadership() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let (leads, [lives, dies]) = plan.start_three().await;
-    let (id, dead) = (leads.node.status().id, dies.node.status().id);
+    let (id, dead) = (leads.id(), dies.id());
     let seen = leads.node.leadership();
     dies.node.die().await;
     let why = reasons(transfer(&leads, dead).await);
@@ -28,7 +28,7 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
     assert_eq!(leads.node.leadership(), seen, "it leads on, in the same term");
 
     // Leadership goes to the only living follower.
-    assert_eq!(transfer(&leads, 0).await, Ok(AdminDone { leader: Some(lives.node.status().id) }));
+    assert_eq!(transfer(&leads, 0).await, Ok(AdminDone { leader: Some(lives.id()) }));
     until("it leads", || lives.node.leadership().is_me).await;
     // The old leader is now the only live member that can take over.
     assert_eq!(transfer(&lives, 0).await, Ok(AdminDone { leader: Some(id) }));
@@ -41,10 +41,10 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
-    let plan = Plan { election_timeout_ms: 500, ..Plan::new(3, Disks::memory(3)) };
+    let plan = Plan { election_timeout_ms: 500, ..Plan::in_memory(3) };
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(10 * RESERVE));
     let (leads, others) = plan.start_three().await;
-    let [full, stalls] = [0, 1].map(|at: usize| others[at].node.status().id);
+    let [full, stalls] = [0, 1].map(|at: usize| others[at].id());
     let seen = leads.node.leadership();
     plan.disks.disk(full).set_room(0);
     until("it is full", || others[0].node.status().disk_full).await;
@@ -53,15 +53,10 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
     // Write something, because a disk stalls only on a write. The write can't commit yet, because
     // the other follower's disk is full.
     let leading = leads.node.clone();
-    let proposing = tokio::spawn(async move {
-        let entry = ringfence_core::Entry { requests: vec![put("b", "2")], ..ringfence_core::Entry::default() };
-        drop(leading.propose(entry).await);
-    });
+    let proposing = tokio::spawn(async move { drop(leading.propose(entry("b")).await) });
     until("it stalls", || others[1].node.status().disk_stalled).await;
-    assert_eq!(
-        reasons(leads.node.admin(Admin::TransferLeader { id: stalls }).await),
-        [(stalls, Ineligibility::DiskStalls)]
-    );
+    let refused = leads.node.admin(Admin::TransferLeader { id: stalls }).await;
+    assert_eq!(reasons(refused), [(stalls, Ineligibility::DiskStalls)]);
     let nobody = leads.node.admin(Admin::TransferLeader { id: 0 }).await;
     assert_eq!(reasons(nobody).len(), 2);
     assert_eq!(leads.node.leadership().term, seen.term);
@@ -76,18 +71,17 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_leader_hands_over_to_a_voter_that_can_lead() {
-    let mut plan = Plan::new(3, Disks::memory(3));
     // The test ends before an election timeout, so any new leader got its role by transfer.
-    plan.election_timeout_ms = 1000;
+    let plan = Plan { election_timeout_ms: 1000, ..Plan::in_memory(3) };
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(10 * RESERVE));
     let (leads, others) = plan.start_three().await;
     let term = leads.node.leadership().term;
-    plan.disks.disk(others[0].node.status().id).set_room(0);
+    plan.disks.disk(others[0].id()).set_room(0);
     until("it is full", || others[0].node.status().disk_full).await;
     leads.stop().await;
     until("the other leads", || others[1].node.leadership().is_me).await;
     assert_eq!(others[1].node.leadership().term, term + 1, "the first election was won");
-    plan.disks.disk(others[0].node.status().id).set_room(10 * RESERVE);
+    plan.disks.disk(others[0].id()).set_room(10 * RESERVE);
     let index = propose(&others, vec![put("b", "2")]).await;
     applied(&others[0], index).await;
     stop_all(others).await;

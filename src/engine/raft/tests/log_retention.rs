@@ -3,7 +3,7 @@
 
 use ringfence_consensus::Membership as _;
 
-use super::harness::{Disks, Plan, Running, applied, leader, propose, put, stop_all, until, value};
+use super::harness::*;
 
 /// Writes enough for three snapshots of `entries` entries each.
 async fn write(nodes: &[Running], entries: u64, bytes: usize) -> u64 {
@@ -17,12 +17,11 @@ async fn write(nodes: &[Running], entries: u64, bytes: usize) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lags_within_the_kept_entries_needs_no_snapshot() {
-    let plan = Plan { snapshot_entries: 20, keep_entries: 1000, ..Plan::new(3, Disks::memory(3)) };
+    let plan = Plan { snapshot_entries: 20, keep_entries: 1000, ..Plan::in_memory(3) };
     let mut nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
-    let at = (leader(&nodes).await + 1) % 3;
-    let late = nodes.remove(at);
-    let id = late.node.status().id;
+    let late = nodes.remove((leader(&nodes).await + 1) % 3);
+    let id = late.id();
     late.stop().await;
     let index = write(&nodes, 20, 10).await;
     assert!(nodes.iter().all(|running| running.node.status().purged == 0));
@@ -36,7 +35,7 @@ async fn a_member_that_lags_within_the_kept_entries_needs_no_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_is_purged_except_for_the_kept_entries() {
-    let plan = Plan { snapshot_entries: 20, keep_entries: 50, ..Plan::new(1, Disks::memory(1)) };
+    let plan = Plan { snapshot_entries: 20, keep_entries: 50, ..Plan::in_memory(1) };
     let nodes = plan.start_cluster().await;
     write(&nodes, 50, 10).await;
     until("the log is purged", || {
@@ -49,8 +48,7 @@ async fn the_log_is_purged_except_for_the_kept_entries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kept_entries_are_also_limited_by_bytes() {
-    let mut plan = Plan::new(1, Disks::sled());
-    plan.snapshot_bytes = 1 << 20;
+    let plan = Plan { snapshot_bytes: 1 << 20, ..Plan::on_sled(1) };
     let nodes = plan.start_cluster().await;
     for n in 0..200 {
         propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
@@ -59,9 +57,8 @@ async fn kept_entries_are_also_limited_by_bytes() {
     until("the log is purged", || nodes[0].node.status().purged > 50).await;
     stop_all(nodes).await;
     // The byte limit also works after a restart.
-    let running = plan.start(1).await;
-    let before = running.node.status().purged;
-    let nodes = [running];
+    let nodes = [plan.start(1).await];
+    let before = nodes[0].node.status().purged;
     leader(&nodes).await;
     assert_eq!(value(&nodes[0], "k3"), Some(vec![199_u8; 60_000].into()));
     for n in 0..100 {

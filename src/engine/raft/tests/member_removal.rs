@@ -3,7 +3,7 @@
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _};
 
-use super::harness::{Disks, PATIENCE, Plan, leader, once_ready, propose, put, stop_all, until, value};
+use super::harness::*;
 use crate::Node;
 
 async fn remove(on: &Node, id: u64) -> Result<AdminDone, AdminError> {
@@ -16,10 +16,10 @@ fn members(node: &Node) -> Vec<(u64, bool)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_leaves_no_live_majority_is_refused() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let (leads, [lives, dies]) = plan.start_three().await;
-    let id = leads.node.status().id;
-    let (living, dead) = (lives.node.status().id, dies.node.status().id);
+    let id = leads.id();
+    let (living, dead) = (lives.id(), dies.id());
     let before = members(&leads.node);
     // The member has only just died. Its earlier answers must not count.
     dies.node.die().await;
@@ -44,10 +44,10 @@ async fn a_removal_that_leaves_no_live_majority_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let (leads, [lives, dies]) = plan.start_three().await;
-    let id = leads.node.status().id;
-    let (living, dead) = (lives.node.status().id, dies.node.status().id);
+    let id = leads.id();
+    let (living, dead) = (lives.id(), dies.id());
     dies.node.die().await;
     let forced = leads.node.admin(Admin::Remove { id: living, force: true });
     let (forced, back) = tokio::join!(forced, plan.start(dead));
@@ -62,9 +62,9 @@ async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_hands_over_before_it_is_removed() {
-    let plan = Plan::new(3, Disks::memory(3));
+    let plan = Plan::in_memory(3);
     let (leads, others) = plan.start_three().await;
-    let id = leads.node.status().id;
+    let id = leads.id();
     let result = remove(&leads.node, id).await;
     let Err(AdminError::NotLeader { leader: Some(successor_id) }) = result else { panic!("{result:?}") };
     assert_ne!(successor_id, id);
@@ -72,7 +72,7 @@ async fn a_leader_hands_over_before_it_is_removed() {
 
     let asked = || leads.node.forward_admin(successor_id, Admin::Remove { id, force: false }, PATIENCE);
     assert_eq!(once_ready(asked).await, Ok(AdminDone::default()));
-    let next = others.iter().find(|running| running.node.status().id == successor_id).unwrap();
+    let next = of(&others, successor_id);
     let left: Vec<(u64, bool)> = (1..=3).filter(|other| *other != id).map(|id| (id, true)).collect();
     assert_eq!(members(&next.node), left);
     propose(&others, vec![put("b", "2")]).await;
@@ -82,7 +82,7 @@ async fn a_leader_hands_over_before_it_is_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_learner_is_promoted_only_by_force() {
-    let plan = Plan::new(4, Disks::memory(4));
+    let plan = Plan::in_memory(4);
     let nodes = plan.start_founders(3).await;
     propose(&nodes, vec![put("a", "1")]).await;
     let learner = plan.start(4).await;

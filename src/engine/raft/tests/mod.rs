@@ -7,7 +7,7 @@ mod conformance;
 mod connection_attempts;
 mod damage;
 mod divergence;
-pub(crate) mod files;
+pub(crate) mod fixtures;
 mod free_space;
 mod golden;
 mod golden_levels;

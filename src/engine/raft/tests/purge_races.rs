@@ -8,23 +8,18 @@ use std::sync::{
 use futures::StreamExt;
 use openraft::{RaftLogReader, storage::RaftLogStorage};
 
-use super::conformance::build;
+use super::fixtures::{blank, log_id, open_disk};
 use crate::{
     DataPlace, MemoryDisk,
     storage::log_store::{LogStore, NEXT_ENTRY_PURGED},
-    types::{Flushed, LeaderId, LogEntry, LogId, Payload},
+    types::{Flushed, LogEntry},
 };
-
-fn id(index: u64) -> LogId {
-    LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index }
-}
 
 /// Builds a log with entries 0 to 9, and purges 0 to 4.
 async fn purged() -> LogStore {
-    let (mut log, _) = build(DataPlace::Memory(MemoryDisk::new()));
-    let entries = (0..10).map(|index| LogEntry { log_id: id(index), payload: Payload::Blank });
-    log.append(entries, Flushed::noop()).await.unwrap();
-    log.purge(id(4)).await.unwrap();
+    let mut log = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap().log;
+    log.append((0..10).map(|index| blank(log_id(1, index))), Flushed::noop()).await.unwrap();
+    log.purge(log_id(1, 4)).await.unwrap();
     log
 }
 

@@ -6,35 +6,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _, ProposeError, Proposed};
 
-use super::harness::{
-    Disks, PATIENCE, Plan, applied, leader, of, propose, put, put_everywhere, same_everywhere, stop_all, until, value,
-};
+use super::harness::*;
 use crate::Node;
 
 fn plan(nodes: usize) -> Plan {
-    Plan { election_timeout_ms: 500, ..Plan::new(nodes, Disks::memory(nodes)) }
+    Plan { election_timeout_ms: 500, ..Plan::in_memory(nodes) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let plan = plan(3);
     let nodes = plan.start_settled().await;
-    let stalled = nodes[leader(&nodes).await].node.status().id;
+    let stalled = nodes[leader(&nodes).await].id();
     let node = &of(&nodes, stalled).node;
 
     plan.disks.disk(stalled).hold_syncs(true);
     // The write stalls on the leader's disk, and the others commit it.
     propose(&nodes, vec![put("b", "2")]).await;
-    let mut successor_id = None;
-    until("another one leads", || {
-        successor_id = nodes.iter().map(|running| &running.node).find(|other| {
-            let status = other.status();
-            status.id != stalled && other.leadership().is_me
-        });
-        successor_id.is_some()
-    })
-    .await;
-    let successor_id = successor_id.expect("it was found").status().id;
+    let successor = || nodes.iter().find(|other| other.id() != stalled && other.node.leadership().is_me);
+    let successor_id = found("another one leads", successor).await.id();
     let status = node.status();
     assert!(status.disk_stalled && status.leader != Some(stalled), "{status:?}");
 
@@ -62,7 +52,7 @@ async fn a_follower_whose_disk_stalls_is_not_given_the_leadership() {
     let plan = plan(3);
     let nodes = plan.start_settled().await;
     let at = leader(&nodes).await;
-    let (leads, stalled) = (nodes[at].node.status().id, nodes[(at + 1) % 3].node.status().id);
+    let (leads, stalled) = (nodes[at].id(), nodes[(at + 1) % 3].id());
     plan.disks.disk(stalled).hold_syncs(true);
     let index = propose(&nodes, vec![put("b", "2")]).await;
     until("its disk stalls", || of(&nodes, stalled).node.status().disk_stalled).await;
@@ -92,8 +82,7 @@ async fn writes_resume_after_all_disks_stall_and_recover() {
 }
 
 async fn put_at(node: Node, key: &'static str) -> Result<Proposed, ProposeError> {
-    let entry = ringfence_core::Entry { requests: vec![put(key, "")], ..ringfence_core::Entry::default() };
-    node.propose(entry).await
+    node.propose(entry(key)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,11 +112,7 @@ async fn a_write_waits_for_the_disks_of_a_majority_that_follows() {
     let (leads, others) = (&nodes[at].node, [(at + 1) % 3, (at + 2) % 3].map(|other| other as u64 + 1));
 
     others.iter().for_each(|other| plan.disks.disk(*other).hold_syncs(true));
-    let entry = ringfence_core::Entry { requests: vec![put("b", "2")], ..ringfence_core::Entry::default() };
-    let written = tokio::spawn({
-        let leads = leads.clone();
-        async move { leads.propose(entry).await }
-    });
+    let written = tokio::spawn(put_at(leads.clone(), "b"));
     until("both disks stall", || others.iter().all(|other| of(&nodes, *other).node.status().disk_stalled)).await;
     // Wait longer than the leader needs to find out whether any member follows it.
     tokio::time::sleep(Duration::from_millis(plan.settings(1).election_timeout_ms_max)).await;

@@ -2,15 +2,14 @@
 
 use ringfence_consensus::Membership as _;
 
-use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, put_many, start, stop_all, value};
+use super::harness::*;
 use crate::{DataPlace, NodeSettings, StartError};
 
 async fn refusal(settings: NodeSettings) -> StartError {
     start(settings).await.err().expect("it starts")
 }
 
-async fn one_with_data(disks: Disks) -> Plan {
-    let plan = Plan::new(1, disks);
+async fn one_with_data(plan: Plan) -> Plan {
     let nodes = plan.start_cluster().await;
     put_many(&nodes, "k", 30, b"v").await;
     stop_all(nodes).await;
@@ -19,29 +18,24 @@ async fn one_with_data(disks: Disks) -> Plan {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_another_cluster_or_node_is_refused() {
-    let plan = one_with_data(Disks::sled()).await;
-    let mut settings = plan.settings(1);
-    settings.cluster = CLUSTER + 1;
-    let error = refusal(settings).await;
+    let plan = one_with_data(Plan::on_sled(1)).await;
+    let error = refusal(NodeSettings { cluster: CLUSTER + 1, ..plan.settings(1) }).await;
     assert!(matches!(error, StartError::OtherCluster { found: CLUSTER, .. }), "{error}");
     assert!(error.to_string().contains("another cluster"), "{error}");
 
-    let mut settings = plan.settings(1);
-    settings.id = 2;
-    let error = refusal(settings).await;
+    let error = refusal(NodeSettings { id: 2, ..plan.settings(1) }).await;
     assert!(matches!(error, StartError::OtherNode { found: 1, expected: 2, .. }), "{error}");
 
     // The refused starts damaged nothing.
     let running = plan.start(1).await;
-    let index = propose(std::slice::from_ref(&running), vec![put("last", "v")]).await;
-    applied(&running, index).await;
+    put_everywhere(std::slice::from_ref(&running), "last", "v").await;
     assert!(value(&running, "k29").is_some());
     running.stop().await;
 }
 
 #[tokio::test]
 async fn a_restarted_node_reports_its_stored_term_and_log_at_once() {
-    let plan = one_with_data(Disks::sled()).await;
+    let plan = one_with_data(Plan::on_sled(1)).await;
     let running = plan.start(1).await;
     let status = running.node.status();
     assert!(status.term > 0 && status.last_log >= 30 && status.id == 1, "{status:?}");
@@ -50,22 +44,21 @@ async fn a_restarted_node_reports_its_stored_term_and_log_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_or_port_in_use_is_refused() {
-    let plan = one_with_data(Disks::sled()).await;
+    let plan = one_with_data(Plan::on_sled(1)).await;
     let running = plan.start(1).await;
     let error = refusal(plan.settings(1)).await;
     assert!(matches!(error, StartError::InUse { .. }), "{error}");
     // A node with another directory but the same port can't start either.
     let elsewhere = tempfile::tempdir().unwrap();
-    let mut settings = plan.settings(1);
-    settings.data = DataPlace::Directory(elsewhere.path().join("data"));
-    let error = refusal(settings).await;
+    let error =
+        refusal(NodeSettings { data: DataPlace::Directory(elsewhere.path().join("data")), ..plan.settings(1) }).await;
     assert!(matches!(error, StartError::Listen { .. }), "{error}");
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unusable_directory_or_invalid_settings_are_refused() {
-    let plan = Plan::new(1, Disks::sled());
+    let plan = Plan::on_sled(1);
     let file = plan.disks.directory(1);
     std::fs::write(&file, b"a file").unwrap();
     let error = refusal(plan.settings(1)).await;
@@ -78,7 +71,7 @@ async fn an_unusable_directory_or_invalid_settings_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_record_is_refused_with_its_index() {
-    let plan = one_with_data(Disks::memory(1)).await;
+    let plan = one_with_data(Plan::in_memory(1)).await;
     assert!(plan.disks.disk(1).damage(7));
     let error = refusal(plan.settings(1)).await;
     assert!(matches!(error, StartError::Damaged { .. }), "{error}");
@@ -89,13 +82,11 @@ async fn a_damaged_record_is_refused_with_its_index() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_snapshot_falls_back_and_two_are_refused() {
-    let mut plan = Plan::new(1, Disks::sled());
-    plan.snapshot_entries = 20;
-    plan.keep_entries = 0;
+    let plan = Plan { snapshot_entries: 20, keep_entries: 0, ..Plan::on_sled(1) };
     let nodes = plan.start_cluster().await;
     leader(&nodes).await;
     put_many(&nodes, "k", 100, b"v").await;
-    super::harness::until("there are two snapshots and the log is purged", || {
+    until("there are two snapshots and the log is purged", || {
         nodes[0].node.status().snapshot >= 80 && nodes[0].node.status().purged >= 60
     })
     .await;
@@ -111,8 +102,7 @@ async fn a_damaged_snapshot_falls_back_and_two_are_refused() {
 
     tear(&names[1]);
     let running = plan.start(1).await;
-    let index = propose(std::slice::from_ref(&running), vec![put("last", "v")]).await;
-    applied(&running, index).await;
+    put_everywhere(std::slice::from_ref(&running), "last", "v").await;
     assert!((0..100).all(|n| value(&running, &format!("k{n}")).is_some()));
     running.stop().await;
 

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-/// The settings for an external issuer of JSON web tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtSettings {
     /// A file with a PEM public key or a JWKS document. It is read again when it changes.

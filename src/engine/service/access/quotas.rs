@@ -12,7 +12,10 @@ use super::{
     authorization::Principal,
     usage::{Amount, Excess, Usage},
 };
-use crate::{errors::ServiceError, member::Member};
+use crate::{
+    errors::{Result, ServiceError},
+    member::Member,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// How long a user stays listed in the member's status after a quota has refused that user.
@@ -27,7 +30,6 @@ const NAMES_MAX: usize = 100;
 pub struct Most {
     /// Maximum reads and writes per second.
     pub requests_per_second: Option<u32>,
-    /// Maximum number of open watches.
     pub watches: Option<u32>,
     /// Maximum number of keys in the ranges that the user may write.
     pub keys: Option<u64>,
@@ -73,7 +75,6 @@ pub struct WatchPlace {
 }
 
 impl Bounds {
-    /// Creates quotas with these per-user limits.
     pub fn new(most: Most) -> Self {
         let usage = (most.keys.is_some() || most.bytes.is_some()).then(Arc::default);
         Self { most, usage, ..Self::default() }
@@ -87,15 +88,7 @@ impl Bounds {
     /// Checks that an entry's writes stay within the caller's quotas of keys and bytes. Before
     /// refusing, catches up with the cluster and checks again, since the caller may have deleted
     /// keys through another member.
-    ///
-    /// # Errors
-    /// [`ServiceError::Full`], or a read error from catching up.
-    pub(crate) async fn allow(
-        &self,
-        member: &Member,
-        principal: &Principal,
-        entry: &[Request],
-    ) -> Result<(), ServiceError> {
+    pub(crate) async fn allow(&self, member: &Member, principal: &Principal, entry: &[Request]) -> Result<()> {
         if self.usage.is_none() || !member.replica.rules().enforced {
             return Ok(());
         }
@@ -106,7 +99,7 @@ impl Bounds {
     ///
     /// # Errors
     /// [`ServiceError::Bounded`]. A refused request isn't counted.
-    pub(crate) fn request(&self, principal: &Principal) -> Result<(), ServiceError> {
+    pub(crate) fn request(&self, principal: &Principal) -> Result<()> {
         let Some(limit) = self.most.requests_per_second else { return Ok(()) };
         self.count(principal, limit, "requests a second", |user, now| {
             let busy_until = user.busy_until.max(now) + SECOND / limit;
@@ -119,10 +112,7 @@ impl Bounds {
     }
 
     /// Counts a watch until the returned guard is dropped.
-    ///
-    /// # Errors
-    /// [`ServiceError::Bounded`].
-    pub(crate) fn watch(&self, principal: &Principal) -> Result<Option<WatchPlace>, ServiceError> {
+    pub(crate) fn watch(&self, principal: &Principal) -> Result<Option<WatchPlace>> {
         let Some(limit) = self.most.watches.filter(|_| !principal.has_the_machine()) else { return Ok(None) };
         self.count(principal, limit, "watches", |user, _| {
             let is_full = user.watches >= limit;
@@ -134,10 +124,7 @@ impl Bounds {
 
     /// Checks that an entry's writes stay within the caller's quotas, according to the locally
     /// applied state.
-    ///
-    /// # Errors
-    /// [`ServiceError::Full`].
-    fn growth(&self, principal: &Principal, replica: &Replica, entry: &[Request]) -> Result<(), ServiceError> {
+    fn growth(&self, principal: &Principal, replica: &Replica, entry: &[Request]) -> Result<()> {
         let Some(usage) = &self.usage else { return Ok(()) };
         let most = |most: Option<u64>| most.and_then(|most| i64::try_from(most).ok()).unwrap_or(i64::MAX);
         let most = Amount { keys: most(self.most.keys), bytes: most(self.most.bytes) };
@@ -159,7 +146,7 @@ impl Bounds {
         limit: u32,
         what: &'static str,
         take: impl FnOnce(&mut UserUsage, Instant) -> Duration,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<()> {
         // The machine token has no quota, so that an operator can always get in.
         if principal.has_the_machine() {
             return Ok(());

@@ -23,7 +23,7 @@ use ringfence_core::{
     Txn,
     access::{Access, Rule},
     query::Stats,
-    tree::{NodeChange, ROOT_KEY, Tree},
+    tree::{NodeChange, ROOT_KEY},
 };
 use ringfence_replica::{Observer, Replica, Stopping, blocking};
 use tokio::time::{Instant, sleep};
@@ -87,16 +87,14 @@ impl Amount {
         most
     }
 
-    fn at_most_by_tree(tree: &Tree) -> Self {
-        let keys = tree.ops.len() as i64;
-        Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
-    }
-
     /// Returns an upper bound on the keys and bytes that a request adds.
     fn at_most_by_request(request: &Request) -> Self {
         match &request.command {
             Command::Txn(txn) => Self::at_most_by(txn),
-            Command::Tree(tree) => Self::at_most_by_tree(tree),
+            Command::Tree(tree) => {
+                let keys = tree.ops.len() as i64;
+                Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
+            }
             _ => Self::default(),
         }
     }
@@ -131,7 +129,6 @@ pub struct Excess {
     /// The quota's unit: `keys` or `bytes`.
     pub what: &'static str,
     pub limit: u64,
-    /// The current usage.
     pub actual: u64,
 }
 
@@ -343,10 +340,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{
-        access::authorization::tests::{apply, enforce, role, rule, service},
-        proposer::fake::FakeCluster,
-    };
+    use crate::fake::{FakeCluster, enforcing, role, rule, txn};
 
     const KEYS: [&str; 6] = ["a", "a/1", "a/2", "b", "b/1", "c"];
 
@@ -356,13 +350,11 @@ mod tests {
 
     fn for_principal(principal: &str, replica: &Replica, then: Vec<Op>) -> Request {
         let by = Some(Caller { principal: principal.to_owned(), rules: replica.rules().rules });
-        Request { by, ..Command::Txn(Txn { then, ..Txn::default() }).into() }
+        Request { by, ..txn(then).into() }
     }
 
     fn write(cluster: &FakeCluster, then: Vec<Op>) {
-        let requests = vec![for_principal("root", &cluster.fake.replica, then)];
-        let replies = cluster.fake.apply(&Entry { requests, ..Entry::default() });
-        assert!(replies.iter().all(Result::is_ok), "{replies:?}");
+        cluster.apply([for_principal("root", &cluster.fake.replica, then)]);
     }
 
     /// The reference model: counts by visiting all keys.
@@ -376,47 +368,43 @@ mod tests {
 
     #[tokio::test]
     async fn the_counts_match_a_full_scan() {
-        let (cluster, _service) = service();
-        let (replica, alice, usage) =
-            (cluster.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
+        let (cluster, _) = enforcing(Vec::new());
+        let (replica, alice, usage) = (&cluster.fake.replica, Principal::named("alice"), Arc::new(Usage::default()));
         replica.observe(usage.clone());
-        enforce(&cluster, Vec::new());
         let mut random = SmallRng::seed_from_u64(1);
         for round in 0..40 {
             let prefixes = [["a", "b"], ["a/", "c"], ["a/1", "a/"], ["b/1", "x"]][round % 4];
-            apply(&cluster, vec![role("some", prefixes.map(|prefix| rule(prefix, "w")).into())]);
-            usage.count(&replica);
+            cluster.apply([role("some", prefixes.map(|prefix| rule(prefix, "w")).into())]);
+            usage.count(replica);
             for _ in 0..20 {
                 let key = *KEYS.choose(&mut random).unwrap();
                 let delete = Op::Delete(Delete::new(Span::Prefix(key.into())));
                 write(&cluster, vec![if random.random() { put(key, random.random_range(0..9)) } else { delete }]);
-                let counted = usage.0.lock().sections.as_mut().unwrap().sum(&replica, &alice);
-                assert_eq!(counted, naive(&replica, &prefixes), "{prefixes:?}");
+                let counted = usage.0.lock().sections.as_mut().unwrap().sum(replica, &alice);
+                assert_eq!(counted, naive(replica, &prefixes), "{prefixes:?}");
             }
         }
     }
 
     #[tokio::test]
     async fn only_a_write_that_adds_usage_exceeds_a_quota() {
-        let (cluster, _service) = service();
-        let (replica, alice, usage) =
-            (cluster.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
-        enforce(&cluster, vec![rule("a", "w")]);
+        let (cluster, _) = enforcing(vec![rule("a", "w")]);
+        let (replica, alice, usage) = (&cluster.fake.replica, Principal::named("alice"), Arc::new(Usage::default()));
         write(&cluster, vec![put("a/1", 2), put("a/2", 2), put("b", 100)]);
         let excess = |most, then: Vec<Op>| {
-            let request = for_principal("alice", &replica, then);
-            usage.excess(most, &replica, &alice, &[request]).map(|excess| excess.what)
+            let request = for_principal("alice", replica, then);
+            usage.excess(most, replica, &alice, &[request]).map(|excess| excess.what)
         };
         let (keys, bytes) = (Amount { keys: 2, bytes: i64::MAX }, Amount { keys: i64::MAX, bytes: 10 });
         assert_eq!(excess(keys, vec![put("a/3", 0)]), None, "nothing is counted yet");
-        usage.count(&replica);
+        usage.count(replica);
         assert_eq!(excess(keys, vec![put("a/3", 0)]), Some("keys"));
         assert_eq!(excess(keys, vec![put("a/1", 1000)]), None);
         assert_eq!(excess(keys, vec![Op::Delete(Delete::new(Span::Key("a/1".into()))), put("a/3", 0)]), None);
         assert_eq!(excess(bytes, vec![put("a/1", 3)]), Some("bytes"));
         assert_eq!(excess(bytes, vec![put("a/1", 2)]), None);
         let root = Principal::named("root");
-        let request = for_principal("root", &replica, vec![put("a/3", 0)]);
-        assert_eq!(usage.excess(keys, &replica, &root, &[request]), None, "it may write everything");
+        let request = for_principal("root", replica, vec![put("a/3", 0)]);
+        assert_eq!(usage.excess(keys, replica, &root, &[request]), None, "it may write everything");
     }
 }

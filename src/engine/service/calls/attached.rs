@@ -12,18 +12,13 @@ use crate::{
         authorization::{self, Guarded},
         quotas::WatchPlace,
     },
-    errors::ServiceError,
+    errors::{Result, ServiceError},
 };
-
-type Result<T> = std::result::Result<T, ServiceError>;
 
 impl Service {
     /// Renews a session on behalf of the connection that opened or attached it. This doesn't check
     /// ownership, so never pass an id that a client has merely sent in a request. Returns the TTL
     /// in milliseconds, or `None` if the session isn't alive.
-    ///
-    /// # Errors
-    /// As [`Service::renew`].
     pub async fn renew_attached(&self, id: SessionId) -> Result<Option<u64>> {
         Ok(self.renew_any_kind(vec![id]).await?.pop().flatten())
     }
@@ -31,9 +26,6 @@ impl Service {
     /// Creates the tree's root and the protocol's empty system nodes, if they are missing from this
     /// member's state. Needs no permission. Returns false if ordinary keys already occupy the
     /// tree's key range.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn found_tree(&self, system_nodes: &[(&'static str, Acl)]) -> Result<bool> {
         let member = self.member();
         let empty = |acl: &Acl| Imported { data: Some(Bytes::new()), acl: acl.clone(), ..Imported::default() };
@@ -60,19 +52,12 @@ impl Service {
 
     /// Waits until this member has applied every acknowledged write. The call isn't counted as a
     /// client request.
-    ///
-    /// # Errors
-    /// [`ServiceError::Read`], [`ServiceError::Apart`].
     pub async fn catch_up(&self) -> Result<()> {
         self.member().catch_up().await
     }
 
     /// Counts a read that the protocol's own code answers, and checks the caller's permission.
-    ///
-    /// # Errors
-    /// [`ServiceError::Bounded`], [`ServiceError::Forbidden`].
     pub fn admit_read(&self, request: &dyn Guarded) -> Result<()> {
-        #[cfg(not(madsim))]
         self.member().history.reads.add_one();
         self.count_request()?;
         self.check_locally(request)
@@ -86,9 +71,6 @@ impl Service {
 
     /// Counts a watch against the caller's quota, until the returned value is dropped. This is for
     /// watches that the protocol's own code manages.
-    ///
-    /// # Errors
-    /// [`ServiceError::Bounded`].
     pub fn count_watch(&self) -> Result<Option<WatchPlace>> {
         self.quotas().watch(self.principal())
     }

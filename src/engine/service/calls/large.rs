@@ -5,17 +5,18 @@
 //! dropped, and the read is repeated once enough memory is free. So a waiting request holds no
 //! memory for its answer, and is eventually answered from a newer state.
 
+use futures::future::BoxFuture;
 use ringfence_core::{
     KeyVersion, Op, OpReply, Refusal, Txn, TxnReply,
     query::{HistoryAnswer, KeyHistory, Query, Range, RangeAnswer, ReadTxn, Stats, StatsAnswer, WholeRange},
 };
 use ringfence_replica::Replica;
 
+use super::service::{Freshness, Service};
 use crate::{
     access::authorization::Guarded,
-    errors::ServiceError,
-    headers::Header,
-    member::Member,
+    errors::Result,
+    member::Header,
     reader::{AnswerPermit, LongReads, ReadError, Size},
 };
 
@@ -23,12 +24,8 @@ use crate::{
 pub trait Large: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static {
     /// Whether the query should run on a blocking thread, because it visits many keys, or may read
     /// spilled versions from a file.
-    ///
-    /// # Errors
-    /// The refusal of an invalid query.
     fn is_long(&self, replica: &Replica) -> Result<bool, Refusal>;
 
-    /// The memory that an answer takes.
     fn size(answer: &Self::Answer) -> Size;
 }
 
@@ -104,7 +101,6 @@ fn wire_bytes(versions: &[KeyVersion]) -> usize {
 
 /// An answer with its share of the memory budget.
 pub struct Counted<A> {
-    /// The answer.
     pub answer: A,
     /// The header of the state that answered.
     pub header: Header,
@@ -113,35 +109,51 @@ pub struct Counted<A> {
     pub held: Option<AnswerPermit>,
 }
 
-/// Calls `read` until its answer fits the memory budget. A long read runs on a blocking thread,
-/// with clones of `source` and `query`.
-pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
-    member: &Member,
-    source: &S,
-    query: &Q,
-    is_long: bool,
-    read: impl Fn(&S, &Q) -> Result<(Q::Answer, Header), ServiceError> + Copy + Send + 'static,
-) -> Result<Counted<Q::Answer>, ServiceError> {
-    let budgets = member.reader.long();
-    let (mut capacity, mut held) = (Size::Bytes(0), None);
-    loop {
-        let attempt = if is_long {
-            let (source, query, shared) = (source.clone(), query.clone(), budgets.clone());
-            budgets.run(move || read(&source, &query).map(|found| fit::<Q>(&shared, found, capacity, held))).await??
-        } else {
-            fit::<Q>(budgets, read(source, query)?, capacity, held)
-        };
-        capacity = match attempt {
-            Ok(counted) => return Ok(counted),
-            // Reserve extra bytes, since keys may be added during the wait.
-            Err(Size::Bytes(bytes)) => Size::Bytes(bytes + bytes / 8),
-            Err(size) => size,
-        };
-        held = tokio::select! {
-            biased;
-            held = budgets.wait_for(capacity) => held?,
-            () = member.stopping.wait() => return Err(ReadError::Stopping.into()),
-        };
+impl Service {
+    /// Reads like [`Service::read`], but waits until the answer fits into the memory budget for
+    /// large answers.
+    pub fn read_in_turn<Q: Large>(&self, query: Q, freshness: Freshness) -> BoxFuture<'_, Result<Counted<Q::Answer>>> {
+        Box::pin(async move {
+            let (is_long, budgets) = (self.prepare_large(&query, freshness).await?, self.member().reader.long());
+            let (mut capacity, mut held) = (Size::Bytes(0), None);
+            loop {
+                let attempt = if is_long {
+                    let (service, query, shared) = (self.clone(), query.clone(), budgets.clone());
+                    let read = move || service.look(&query).map(|found| fit::<Q>(&shared, found, capacity, held));
+                    budgets.run(read).await??
+                } else {
+                    fit::<Q>(budgets, self.look(&query)?, capacity, held)
+                };
+                capacity = match attempt {
+                    Ok(counted) => return Ok(counted),
+                    // Reserve extra bytes, since keys may be added during the wait.
+                    Err(Size::Bytes(bytes)) => Size::Bytes(bytes + bytes / 8),
+                    Err(size) => size,
+                };
+                held = tokio::select! {
+                    biased;
+                    held = budgets.wait_for(capacity) => held?,
+                    () = self.member().stopping.wait() => return Err(ReadError::Stopping.into()),
+                };
+            }
+        })
+    }
+
+    /// Counts the read, catches up with the cluster, and checks the caller's permissions. Returns
+    /// whether the read should run on a blocking thread.
+    async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
+        self.fresh(freshness).await?;
+        let is_long = query.is_long(&self.member().replica)?;
+        self.require(query).await.map(|()| is_long)
+    }
+
+    /// Reads a range like [`Service::read`]. A range with many keys is read on a blocking thread.
+    pub async fn read_range(&self, range: Range, freshness: Freshness) -> Result<(RangeAnswer, Header)> {
+        if !self.prepare_large(&range, freshness).await? {
+            return self.look(&range);
+        }
+        let service = self.clone();
+        self.read_long(move || service.look(&range)).await?
     }
 }
 

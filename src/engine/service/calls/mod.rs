@@ -3,6 +3,8 @@
 pub(crate) mod attached;
 pub(crate) mod fresh_clock;
 pub mod large;
+#[cfg(not(madsim))]
+mod logins;
 pub mod service;
 pub(crate) mod session_pool;
 pub(crate) mod users;

@@ -8,31 +8,26 @@ use std::{sync::Arc, time::Instant};
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{
     Command, KeyVersion, OpenSession, Refusal, Request, RequestId, Revision, SessionId, State,
-    query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
+    query::{self, Query, Range, Select, SessionView, Stats},
 };
 
 use super::{
-    large::{self, Counted, Large},
     write_effect::Underway,
     writes::{Write, random_session_id},
 };
-#[cfg(not(madsim))]
-use crate::access::identity::Identities;
 use crate::{
     access::{
         audit::{Audit, Trail},
         authorization::{self, Guarded, Lasting, Need, Principal},
+        identity::Identities,
         quotas::Bounds,
     },
-    errors::ServiceError,
-    headers::Header,
-    member::{Leaving, Member},
+    errors::{Result, ServiceError},
+    member::{Header, Leaving, Member},
     proposer::Renewed,
     telemetry::trace::{self, Trace, TraceSpan},
     watch::{Begin, Filter, Mailbox, Outbox, Watching},
 };
-
-type Result<T> = std::result::Result<T, ServiceError>;
 
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +39,9 @@ pub enum Freshness {
 }
 
 /// This member's service for one caller. [`Callers`] creates it. Cheap to clone.
+///
+/// Unless a call says otherwise, it fails like [`Service::write`] if it writes, and like
+/// [`Service::fresh`] and [`Service::look`] if it reads.
 #[derive(Clone)]
 pub struct Service {
     shared: Arc<Shared>,
@@ -56,7 +54,6 @@ struct Shared {
     member: Member,
     quotas: Bounds,
     audit: Audit,
-    #[cfg(not(madsim))]
     identities: Identities,
 }
 
@@ -75,9 +72,6 @@ impl Service {
     /// Writes like [`Service::write`]. If the write has no `id`, this method also sets the
     /// `underway` flag as soon as the write might get applied. The transport uses that flag to keep
     /// the client from sending the write twice.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub fn write_once<W: Write>(
         &self,
         write: W,
@@ -89,9 +83,6 @@ impl Service {
     }
 
     /// Opens a session under a random id. `underway` is as in [`Service::write_once`].
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn open_session(&self, ttl_ms: u64, owner: String, underway: Option<Underway>) -> Result<SessionId> {
         let id = random_session_id();
         self.submit(Command::OpenSession(OpenSession::new(id, ttl_ms, owner)).into(), underway).await.map(|_| id)
@@ -130,12 +121,9 @@ impl Service {
     // The steps of a read: count → catch up → authorize → answer → authorize again.
 
     /// Answers a query, with the header of the state that answered.
-    ///
-    /// # Errors
-    /// As [`Service::fresh`] and [`Service::look`].
     pub async fn read<Q: Query + Guarded + Sync>(&self, query: &Q, fresh: Freshness) -> Result<(Q::Answer, Header)> {
         self.fresh(fresh).await?;
-        self.allow(query).await?;
+        self.require(query).await?;
         self.look(query)
     }
 
@@ -146,15 +134,14 @@ impl Service {
     pub fn fresh(&self, freshness: Freshness) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.count().await?;
-            #[cfg(not(madsim))]
             self.member().history.reads.add_one();
             if let Freshness::AtLeast(revision) = freshness {
                 return Ok(self.member().reader.at_least(revision).await?);
             }
-            let span = self.principal.trace().and_then(|trace| trace.span(Instant::now()));
+            let span = self.principal.span();
             let confirmed = self.member().reader.linearizable().await;
             span.into_iter().for_each(TraceSpan::record_read);
-            confirmed.map_err(|error| self.member().headers.explain(error))
+            confirmed.map_err(|error| self.member().explain(error))
         })
     }
 
@@ -164,47 +151,12 @@ impl Service {
     /// The query's refusal, [`ServiceError::Forbidden`].
     pub fn look<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
         self.check_locally(query)?;
-        let answer = self.member().headers.read(query)?;
+        let answer = self.member().read(query)?;
         // Check again, against rules that are as new as the answer.
         self.check_locally(query).map(|()| answer)
     }
 
-    /// Reads a range like [`Service::read`]. A range with many keys is read on a blocking thread.
-    ///
-    /// # Errors
-    /// As [`Service::read`].
-    pub async fn read_range(&self, range: Range, freshness: Freshness) -> Result<(RangeAnswer, Header)> {
-        if !self.prepare_large(&range, freshness).await? {
-            return self.look(&range);
-        }
-        let service = self.clone();
-        self.member().reader.long().run(move || service.look(&range)).await?
-    }
-
-    /// Reads like [`Service::read`], but waits until the answer fits into the memory budget for
-    /// large answers.
-    ///
-    /// # Errors
-    /// As [`Service::read`].
-    pub fn read_in_turn<Q: Large>(&self, query: Q, freshness: Freshness) -> BoxFuture<'_, Result<Counted<Q::Answer>>> {
-        Box::pin(async move {
-            let is_long = self.prepare_large(&query, freshness).await?;
-            large::read_in_turn(self.member(), self, &query, is_long, Self::look).await
-        })
-    }
-
-    /// Counts the read, catches up with the cluster, and checks the caller's permissions. Returns
-    /// whether the read should run on a blocking thread.
-    async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
-        self.fresh(freshness).await?;
-        let is_long = query.is_long(&self.member().replica)?;
-        self.allow(query).await.map(|()| is_long)
-    }
-
     /// Reads a session with its keys. The caller must be allowed to read all of those keys.
-    ///
-    /// # Errors
-    /// As [`Service::read`].
     pub async fn session(&self, id: SessionId, freshness: Freshness) -> Result<(SessionView, Header)> {
         self.fresh(freshness).await?;
         Ok(self.audited(
@@ -213,9 +165,6 @@ impl Service {
     }
 
     /// Returns the whole state, for a backup.
-    ///
-    /// # Errors
-    /// As [`Service::fresh`] and [`Service::administer`].
     pub async fn whole_state(&self) -> Result<(State, Header)> {
         let fresh = self.fresh(Freshness::Linearizable);
         #[cfg(madsim)]
@@ -227,9 +176,6 @@ impl Service {
     /// Returns the locally applied state, which may lack acknowledged writes. A member that doesn't
     /// take part in the cluster refuses, so that a member with an empty disk never produces an
     /// empty backup.
-    ///
-    /// # Errors
-    /// As [`Service::whole_state`].
     pub async fn applied_state(&self) -> Result<(State, Header)> {
         self.fresh(Freshness::AtLeast(0)).await?;
         self.state_for_admin().await
@@ -244,16 +190,15 @@ impl Service {
 
     // Watches. Protocols open them through `crate::streams`.
 
-    /// Creates the outbox for one stream of watches, on this member's budget.
     pub fn outbox(&self) -> Outbox {
-        Outbox::on(&self.member().hub.budget)
+        self.member().hub.outbox()
     }
 
     /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));
-        member.headers.taking_part().await?;
-        self.allow(&need).await?;
+        member.taking_part().await?;
+        self.require(&need).await?;
         let place = self.shared.quotas.watch(&self.principal)?.map(Box::new);
         let mut right = Lasting::new(member, &self.principal, need);
         Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
@@ -282,16 +227,13 @@ impl Service {
     // Permissions.
 
     /// Checks that the caller may administer the cluster.
-    ///
-    /// # Errors
-    /// [`ServiceError::Forbidden`], or a read error.
     pub async fn administer(&self) -> Result<()> {
-        self.allow(&Need::Admin).await
+        self.require(&Need::Admin).await
     }
 
     /// Checks that the caller has a permission. Before refusing, catches up with the cluster and
-    /// checks again.
-    async fn allow(&self, request: &(dyn Guarded + Sync)) -> Result<()> {
+    /// checks again. A refusal is recorded in the audit trail.
+    pub async fn require(&self, request: &(dyn Guarded + Sync)) -> Result<()> {
         self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, request)).await)
     }
 
@@ -325,6 +267,12 @@ impl Service {
         self.for_principal(Principal::named(name))
     }
 
+    /// The simulation has no passwords, so it accepts each one.
+    #[cfg(madsim)]
+    pub async fn log_in(&self, user: String, _password: String) -> Result<Self> {
+        self.member().catch_up().await.map(|()| self.as_user(&user))
+    }
+
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
         Self { shared: self.shared.clone(), principal, counts: true }
     }
@@ -337,14 +285,10 @@ impl Service {
     }
 
     /// Counts one request against the caller's rate.
-    ///
-    /// # Errors
-    /// [`ServiceError::Bounded`].
     pub fn count_request(&self) -> Result<()> {
         if self.counts { self.quotas().request(&self.principal) } else { Ok(()) }
     }
 
-    /// The caller.
     pub fn principal(&self) -> &Principal {
         &self.principal
     }
@@ -356,7 +300,7 @@ impl Service {
 
     /// Returns the header for an answer that was read at this revision.
     pub fn header_at(&self, revision: Revision) -> Header {
-        self.member().headers.at(revision)
+        self.member().header_at(revision)
     }
 
     /// Returns a header with the locally applied revision, or with `at_least` if that is higher.
@@ -365,11 +309,8 @@ impl Service {
     }
 
     /// Waits briefly until this member takes part in the cluster.
-    ///
-    /// # Errors
-    /// [`ServiceError::Apart`], with the reason.
     pub async fn taking_part(&self) -> Result<()> {
-        self.member().headers.taking_part().await
+        self.member().taking_part().await
     }
 
     /// Resolves when this member stops or has lost its quorum. Streams of changes must end then.
@@ -378,7 +319,6 @@ impl Service {
         Box::pin(async move { shared.member.leaving().await })
     }
 
-    /// Whether this member was told to stop.
     pub fn is_stopping(&self) -> bool {
         self.member().stopping.is_stopping()
     }
@@ -401,7 +341,6 @@ impl Service {
         &self.shared.audit
     }
 
-    #[cfg(not(madsim))]
     pub(crate) fn identities(&self) -> &Identities {
         &self.shared.identities
     }
@@ -414,20 +353,9 @@ pub struct Callers(Service);
 
 impl Callers {
     /// Builds the service from all its parts. Must be called inside a tokio runtime.
-    pub fn new(
-        member: Member,
-        quotas: Bounds,
-        trail: Option<Trail>,
-        #[cfg(not(madsim))] identities: Identities,
-    ) -> Self {
+    pub fn new(member: Member, quotas: Bounds, trail: Option<Trail>, identities: Identities) -> Self {
         quotas.follow(&member);
-        let shared = Shared {
-            member,
-            quotas,
-            audit: Audit(trail),
-            #[cfg(not(madsim))]
-            identities,
-        };
+        let shared = Shared { member, quotas, audit: Audit(trail), identities };
         Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true })
     }
 
@@ -438,7 +366,6 @@ impl Callers {
 
     /// Returns the service for a caller, identified by a token or by the name in a verified
     /// certificate.
-    #[cfg(not(madsim))]
     pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
         self.0.for_principal(self.0.identities().identify(token, certificate).in_trace(trace))
     }

@@ -37,9 +37,6 @@ impl SessionPool {
     }
 
     /// Proposes a transaction on behalf of the service's caller, through [`Service::write`].
-    ///
-    /// # Errors
-    /// As [`Service::write`].
     pub async fn write(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
         match self.write_numbered(service, txn).await {
             // A full state has no room for a session or for stored replies, but this write may be a

@@ -19,7 +19,6 @@ impl Underway {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the write may have taken effect.
     pub fn has_begun(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }

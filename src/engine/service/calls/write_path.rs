@@ -13,12 +13,10 @@ use tokio::time::sleep;
 use super::{service::Service, write_effect::Underway};
 use crate::{
     access::authorization,
-    errors::ServiceError,
+    errors::{Result, ServiceError},
     limits::WRITES_DRAIN_TIMEOUT,
     proposer::{Replies, WriteError},
 };
-
-type Result<T> = std::result::Result<T, ServiceError>;
 
 /// Maximum number of attempts when access rules change during a write.
 const ATTEMPTS_MAX: usize = 16;
@@ -52,7 +50,7 @@ impl Service {
     /// Whether this process has just woken from a pause, so that a request may be much older than
     /// it looks.
     pub fn was_just_paused(&self) -> bool {
-        self.member().proposer.was_paused_within(AFTER_PAUSE)
+        self.member().proposer.inner.pauses.ended_within(AFTER_PAUSE)
     }
 
     /// Waits until this member takes part in the cluster, and counts a request against the caller's
@@ -83,7 +81,7 @@ impl Service {
     /// proposals that failed because the access rules changed.
     pub(crate) async fn execute(&self, requests: &mut [Request], scope: Scope, tries: &mut usize) -> Result<Replies> {
         let (member, principal) = (self.member(), self.principal());
-        let events = self.audit().prepare_all(principal, requests);
+        let events = self.audit().prepare(principal, requests);
         let replies = 'attempts: loop {
             let mut entry = Vec::with_capacity(requests.len());
             for request in &mut *requests {
@@ -130,11 +128,8 @@ impl Service {
     async fn attend(&self, underway: Option<Underway>, write: impl Future<Output = Result<Reply>>) -> Result<Reply> {
         let member = self.member();
         let mark = async {
-            if let Some((underway, node)) = underway.and_then(|it| Some((it, member.proposer.consensus().get()?))) {
-                let mut seen = node.leadership();
-                while seen.leader.is_none() {
-                    seen = node.leadership_changed(&seen).await;
-                }
+            if let Some(underway) = underway {
+                member.proposer.consensus().until(|now| now.leader.is_some()).await;
                 underway.begin();
             }
             std::future::pending().await
@@ -235,7 +230,7 @@ impl InOrder {
 
 /// Returns an entry's first refusal, or else its last reply.
 pub(crate) fn last_reply(replies: Replies) -> Result<Reply> {
-    Ok(replies.into_iter().reduce(std::result::Result::and).ok_or(WriteError::Unknown)??)
+    Ok(replies.into_iter().reduce(Result::and).ok_or(WriteError::Unknown)??)
 }
 
 /// Whether a refusal concerns the session or the sequence number, as opposed to being the command's

@@ -9,10 +9,8 @@ use ringfence_core::{
 
 /// A command whose reply has a known type. Use a plain [`Command`] if the reply carries no data.
 pub trait Write {
-    /// The reply's type.
     type Reply;
 
-    /// The command for the log.
     fn command(self) -> Command;
 
     /// Converts the state machine's reply. Returns `None` if the reply is of the wrong kind, which
@@ -30,19 +28,15 @@ pub struct ForceRelease(pub Bytes, pub Token, pub String);
 /// A put or a deletion that is done only if all comparisons hold. Replies with `None` otherwise.
 pub struct If<W>(pub Vec<Compare>, pub W);
 
-/// The reply to a [`Put`].
 pub struct Written {
     /// The key, with its number if it is sequential.
     pub key: Bytes,
     /// The previous version, if the put asked for it.
     pub prev: Option<KeyVersion>,
-    /// The revision of the write.
     pub revision: Revision,
 }
 
-/// The reply to a [`Delete`].
 pub struct Deleted {
-    /// The number of deleted keys.
     pub deleted: u64,
     /// The last versions of the deleted keys, if the deletion asked for them.
     pub prev: Vec<KeyVersion>,

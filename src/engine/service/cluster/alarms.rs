@@ -5,7 +5,6 @@ use std::time::UNIX_EPOCH;
 use ringfence_consensus::{Alarm, AlarmKind};
 use ringfence_proto::v1;
 
-/// Converts an alarm to its protobuf message.
 pub(crate) fn message(alarm: Alarm) -> v1::Alarm {
     let since = alarm.since.duration_since(UNIX_EPOCH).unwrap_or_default();
     let since_wall_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
@@ -17,17 +16,11 @@ pub fn kind(alarm: &v1::Alarm) -> Option<AlarmKind> {
     AlarmKind::ALL.into_iter().find(|kind| kind.name() == alarm.kind)
 }
 
-/// Whether the member reports an active alarm of this kind.
 pub fn has(status: &v1::MemberStatus, kind: AlarmKind) -> bool {
     status.alarms.iter().any(|alarm| alarm.kind == kind.name())
 }
 
-/// Whether the member is quarantined.
-pub fn is_quarantined(status: &v1::MemberStatus) -> bool {
-    has(status, AlarmKind::Quarantined)
-}
-
 /// Whether the member's state differs from the majority's or the leader's.
 pub fn differs(status: &v1::MemberStatus) -> bool {
-    is_quarantined(status) || has(status, AlarmKind::Differs)
+    has(status, AlarmKind::Quarantined) || has(status, AlarmKind::Differs)
 }

@@ -67,14 +67,10 @@ impl Members {
     }
 
     /// Checks that this member is [ready](crate::cluster::readiness).
-    ///
-    /// # Errors
-    /// The reason why it isn't ready.
     pub fn check_ready(&self) -> Result<(), NotReady> {
         self.account.readiness.check()
     }
 
-    /// This member's status.
     pub fn own_status(&self) -> v1::MemberStatus {
         self.account.status()
     }
@@ -107,19 +103,14 @@ impl Members {
     fn ask_others(&self, members: Vec<Member>) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
         let own = self.node.status().id;
         let others = members.into_iter().filter(move |member| member.id != own);
-        let answers: FuturesOrdered<_> = others.map(|other| self.ask(other)).collect();
-        Box::pin(answers.collect())
-    }
-
-    async fn ask(&self, other: Member) -> v1::MemberStatus {
-        let answer = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
-        status_of(other, answer.map_err(|error| error.to_string()))
+        let ask = move |other: Member| async move {
+            let answer = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
+            status_of(other, answer.map_err(|error| error.to_string()))
+        };
+        Box::pin(others.map(ask).collect::<FuturesOrdered<_>>().collect())
     }
 
     /// Checks that the service's caller may change the membership.
-    ///
-    /// # Errors
-    /// [`ServiceError::Forbidden`], or the error that prevented the check.
     pub async fn right(&self, service: &Service) -> Result<AdminRight, ServiceError> {
         // A member that has just started may not know the rules yet.
         if !self.account.readiness.is_caught_up() {
@@ -130,9 +121,6 @@ impl Members {
 
     /// Runs an admin request on the leader, forwarding it if necessary. Retries for a few seconds
     /// if the leader has changed or another change is under way.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     pub fn admin(&self, right: AdminRight, admin: Admin) -> BoxFuture<'_, Result<AdminDone, AdminError>> {
         Box::pin(async move {
             let done = self.administer(&admin).await;

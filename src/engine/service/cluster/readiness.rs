@@ -25,12 +25,10 @@ use tokio::{
 
 use crate::reader::{ReadError, Reader};
 
-/// The pause before asking the leader again.
 const BACK_OFF: Duration = Duration::from_millis(100);
 /// How often a waiter polls readiness. Some changes, such as a full disk, send no notification.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// Why a member isn't ready.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
     /// The member doesn't take part in the cluster: the cluster isn't founded yet, or the member
@@ -40,7 +38,6 @@ pub enum NotReady {
     /// The member's state differs from the leader's. The field is the alarm's message.
     #[error("{0}")]
     Differs(String),
-    /// The member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
     /// The member's disk is full. It accepts no more entries, so it can't answer fresh reads.
@@ -55,63 +52,44 @@ pub enum NotReady {
     /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader hasn't reported its commit index yet.
     #[error("catching up: the leader hasn't said yet how much is committed")]
     Asking,
     /// The member hasn't yet applied all entries that were committed before its start.
     #[error("catching up: {applied} of {committed} log entries are applied")]
-    CatchingUp {
-        /// The index of the last entry that the member has applied.
-        applied: u64,
-        /// The index that the member must reach to be ready.
-        committed: u64,
-    },
+    CatchingUp { applied: u64, committed: u64 },
 }
 
 /// Tracks this member's readiness. Clones share their state.
 #[derive(Clone)]
 pub struct Readiness {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
     /// The leader's commit index when this member started; 0 until the leader has answered.
-    committed: AtomicU64,
-    caught_up: AtomicBool,
-    caught_up_now: Notify,
+    committed: Arc<AtomicU64>,
+    caught_up: Arc<AtomicBool>,
+    caught_up_now: Arc<Notify>,
 }
 
 impl Readiness {
     /// Starts tracking a node that has just started, and asks the leader for the commit index
     /// through `reader`.
     pub fn begin(node: Arc<dyn Membership>, replica: Arc<Replica>, reader: Reader, stopping: Stopping) -> Self {
-        let inner = Inner {
-            node,
-            replica,
-            committed: AtomicU64::new(0),
-            caught_up: AtomicBool::new(false),
-            caught_up_now: Notify::new(),
-        };
-        let readiness = Self { inner: Arc::new(inner) };
-        let inner = readiness.inner.clone();
-        ringfence_replica::spawn(async move { stopping.run(inner.catch_up(&reader)).await });
+        let (committed, caught_up, caught_up_now) = Default::default();
+        let readiness = Self { node, replica, committed, caught_up, caught_up_now };
+        let tracked = readiness.clone();
+        ringfence_replica::spawn(async move { stopping.run(tracked.catch_up(&reader)).await });
         readiness
     }
 
     /// Whether the member has applied all entries that were committed before it started. Once true,
     /// the result stays true.
     pub fn is_caught_up(&self) -> bool {
-        self.inner.caught_up.load(Ordering::Acquire)
+        self.caught_up.load(Ordering::Acquire)
     }
 
     /// Checks readiness now.
-    ///
-    /// # Errors
-    /// The reason why the member isn't ready.
     pub fn check(&self) -> Result<(), NotReady> {
-        let status = self.inner.node.status();
+        let status = self.node.status();
         if let Some(why) = status.waits_for {
             return Err(NotReady::Waits(why));
         }
@@ -125,16 +103,16 @@ impl Readiness {
         if status.disk_full {
             return Err(NotReady::DiskFull);
         }
-        if self.inner.node.held_up().now_or_never().is_some() {
+        if self.node.held_up().now_or_never().is_some() {
             return Err(NotReady::DiskStalls);
         }
         if status.leader.is_none() {
             return Err(NotReady::NoLeader);
         }
         if !self.is_caught_up() {
-            return Err(match self.inner.committed.load(Ordering::Acquire) {
+            return Err(match self.committed.load(Ordering::Acquire) {
                 0 => NotReady::Asking,
-                committed => NotReady::CatchingUp { applied: self.inner.replica.applied(), committed },
+                committed => NotReady::CatchingUp { applied: self.replica.applied(), committed },
             });
         }
         let standstill = status.alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::NothingCommits);
@@ -144,16 +122,16 @@ impl Readiness {
     /// Waits until the member is ready, and returns who leads at that point. Cancel safe.
     pub async fn ready(&self) -> Leadership {
         self.until(|check| check.is_ok()).await;
-        self.inner.node.leadership()
+        self.node.leadership()
     }
 
     /// Waits until the result of a check satisfies `wanted`. Cancel safe.
     pub async fn until(&self, wanted: impl Fn(Result<(), NotReady>) -> bool) {
         loop {
-            let mut caught_up = std::pin::pin!(self.inner.caught_up_now.notified());
+            let mut caught_up = std::pin::pin!(self.caught_up_now.notified());
             // Register before checking, so that no notification is missed.
             caught_up.as_mut().enable();
-            let seen = self.inner.node.leadership();
+            let seen = self.node.leadership();
             if wanted(self.check()) {
                 return;
             }
@@ -161,18 +139,16 @@ impl Readiness {
                 tokio::select! {
                     biased;
                     () = caught_up => {}
-                    _ = self.inner.node.leadership_changed(&seen) => {}
+                    _ = self.node.leadership_changed(&seen) => {}
                 }
             };
             let _ = timeout(POLL_EVERY, changed).await;
         }
     }
-}
 
-impl Inner {
     async fn catch_up(&self, reader: &Reader) {
         let committed = loop {
-            match reader.committed().await {
+            match reader.index().await {
                 Ok(index) => break index,
                 Err(ReadError::Stopping) => return,
                 Err(_) => sleep(BACK_OFF).await,

@@ -21,15 +21,11 @@ use crate::{access::quotas::Bounds, limits::state_bound::StateBound};
 /// Everything that a member's status is built from. Clones describe the same member.
 #[derive(Clone)]
 pub struct Account {
-    /// The member's raft node.
     pub node: Arc<dyn Membership>,
-    /// The applied state.
     pub replica: Arc<Replica>,
-    /// Reports whether the member has caught up with the cluster.
     pub readiness: Readiness,
     /// How much memory the state may take.
     pub bound: StateBound,
-    /// The per-user quotas.
     pub bounds: Bounds,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
@@ -38,7 +34,6 @@ pub struct Account {
 }
 
 impl Account {
-    /// Returns this member's current status.
     pub fn status(&self) -> v1::MemberStatus {
         self.figures().0
     }
@@ -115,7 +110,6 @@ pub struct AccountSlot {
 }
 
 impl AccountSlot {
-    /// Creates an empty slot for a server that starts now.
     pub fn new(started: Instant) -> Self {
         Self { started, account: Arc::default() }
     }
@@ -130,7 +124,6 @@ impl AccountSlot {
         self.account.get()
     }
 
-    /// Returns the current status.
     pub fn status(&self) -> v1::MemberStatus {
         self.figures().0
     }
@@ -147,9 +140,6 @@ impl AccountSlot {
     }
 
     /// Checks that the server is ready.
-    ///
-    /// # Errors
-    /// The reason why the server isn't ready.
     pub fn check(&self) -> Result<(), NotReady> {
         self.account.get().ok_or(NotReady::NoLeader)?.readiness.check()
     }
@@ -171,12 +161,10 @@ fn of_process(started: Instant) -> v1::MemberStatus {
     }
 }
 
-/// The id of the member that a status describes.
 pub fn id_of(status: &v1::MemberStatus) -> u64 {
     status.member.as_ref().map_or(0, |member| member.node_id)
 }
 
-/// Converts a member to its protobuf message.
 pub fn member(member: Member) -> v1::Member {
     v1::Member {
         node_id: member.id,

@@ -14,7 +14,6 @@ use ringfence_core::{
 use ringfence_replica::{Replica, Stopping, blocking};
 use tokio::time::sleep;
 
-/// The interval between checks for versions to spill.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The number of polls for which a replaced version stays in memory. Watches rarely lag further
 /// than that. A watch that does must read the versions back from disk one by one.
@@ -47,7 +46,7 @@ impl Spill for SpillFile {
     }
 }
 
-/// The files that hold spilled versions.
+#[derive(Default)]
 struct Spills {
     /// The files' directory. `None` with a simulated disk, where the bytes stay in memory.
     directory: Option<PathBuf>,
@@ -110,7 +109,7 @@ pub async fn run(
     history_bytes: u64,
     stopping: Stopping,
 ) {
-    let mut spills = Spills { directory, file_bytes: history_bytes / FILES, files: Vec::new(), written: 0 };
+    let mut spills = Spills { directory, file_bytes: history_bytes / FILES, ..Spills::default() };
     let mut polled = VecDeque::new();
     while stopping.run(sleep(POLL_EVERY)).await.is_some() {
         let newest = replica.revision();
@@ -143,24 +142,23 @@ pub async fn run(
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
-    use ringfence_core::{Command, Entry, Op, Put, Txn, query::KeyHistory};
+    use ringfence_core::{Op, Put, query::KeyHistory};
 
     use super::*;
+    use crate::fake::{entry, txn};
 
     #[test]
     fn history_that_was_spilled_is_read_as_before() {
         let (replica, directory) = (Replica::new(), tempfile::tempdir().expect("a directory"));
         for index in 1..=50 {
             let value = vec![index; 100 + usize::from(index)];
-            let command = Command::Txn(Txn { then: vec![Op::Put(Put::new("key", value))], ..Txn::default() });
-            replica.apply(index.into(), Some(&Entry { requests: vec![command.into()], ..Entry::default() }));
+            replica.apply(index.into(), Some(&entry(0, [txn([Op::Put(Put::new("key", value))])])));
         }
         let history = || replica.read(&KeyHistory { key: "key".into(), limit: 100 }).expect("history").versions;
         let before = history();
-        let mut spills =
-            Spills { directory: Some(directory.path().to_owned()), file_bytes: 1000, files: Vec::new(), written: 0 };
+        let mut spills = Spills { directory: Some(directory.path().to_owned()), file_bytes: 1000, ..Spills::default() };
         for upto in [10, 30, 50] {
             let mut spilled = spills.spill(&replica, upto).expect("disk space").expect("something to write");
             while replica.spill(&mut spilled, 3) {}
@@ -175,8 +173,7 @@ mod tests {
     #[test]
     fn spill_files_read_back_and_are_closed_when_unused() {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut spills =
-            Spills { directory: Some(directory.path().to_owned()), file_bytes: 5, files: Vec::new(), written: 0 };
+        let mut spills = Spills { directory: Some(directory.path().to_owned()), file_bytes: 5, ..Spills::default() };
         let mut written = Vec::new();
         for text in ["one", "three", "two", "four"] {
             let (spill, offset) = spills.write(text.as_bytes()).expect("disk space");

@@ -37,7 +37,6 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Records that a batch leaves.
     pub fn sent(&mut self, now: Instant) {
         self.last_sent = Some(now);
     }

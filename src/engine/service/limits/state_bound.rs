@@ -3,8 +3,8 @@
 //! Every member holds the whole state, so one runaway writer could exhaust every member's memory.
 //! Each member takes its own limit from its configuration or derives it from its memory size, and
 //! finds the others' limits in their statuses. The leader refuses writes that would grow the state
-//! beyond the lowest limit; see `proposer/quota.rs`. For a member that is down, its last known
-//! limit is used. A member that runs an older version reports no limit, and is ignored.
+//! beyond the lowest limit; see `proposer/queueing/quota.rs`. For a member that is down, its last
+//! known limit is used. A member that runs an older version reports no limit, and is ignored.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -34,7 +34,6 @@ fn bearable(memory: u64, history_bytes: u64) -> u64 {
 /// The cluster's limit, and the member that sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bound {
-    /// Maximum bytes of memory for the state.
     pub bytes: u64,
     /// The member with the lowest limit.
     pub member: u64,
@@ -56,7 +55,6 @@ impl StateBound {
         Self { limits: Arc::new(RwLock::new(own.into_iter().collect())), own }
     }
 
-    /// This member's limit.
     pub fn own(&self) -> Option<u64> {
         self.own.map(|(_, limit)| limit)
     }

@@ -1,11 +1,11 @@
 //! Tests of each way in which a wait ends, on a fake consensus.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_consensus::{ForwardError, Leadership, ProposeError};
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, OpenSession, Refusal, Reply, SessionId, Which,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Reply, SessionId, Which,
     levels::LEVEL_CALLS,
     query::{Queue, QueueAnswer},
 };
@@ -13,22 +13,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     Interest, Service, ServiceError, Until,
-    access::authorization::{
-        Principal,
-        tests::{apply, enforce, rule, service, service_in, settle},
-    },
-    proposer::{
-        fake::{Fake, FakeCluster, ME, OTHER, fake_cluster},
-        withdrawals::{disarm_unsafe_withdrawals, release_of},
-    },
+    access::authorization::Principal,
+    fake::*,
+    proposer::withdrawals::{disarm_unsafe_withdrawals, release_of},
     reader::ReadError,
 };
 
-/// A timeout far longer than any step takes. A test that waits this long has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// More proposals than any test makes.
-const PLENTY: usize = 1 << 20;
 const NAME: &str = "lock";
+
+type Asking = tokio::task::JoinHandle<Result<ClaimView, ServiceError>>;
 
 /// A member on which session 1 owns the lock, and session 2 is alive.
 struct HeldLock {
@@ -37,33 +30,19 @@ struct HeldLock {
 }
 
 impl HeldLock {
-    async fn new() -> Self {
-        Self::at_level(LEVEL_CALLS).await
+    fn new() -> Self {
+        Self::at_level(LEVEL_CALLS)
     }
 
-    async fn at_level(level: u32) -> Self {
-        let cluster = fake_cluster(ME, PLENTY);
-        apply(&cluster, vec![Command::RaiseLevel { level }]);
-        let service = service_in(&cluster, None);
-        let held = Self { cluster, service };
-        for id in [1, 2] {
-            // The TTL is longer than any test takes.
-            held.done(Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""))).await;
-        }
-        held.done(Command::Claim(claim(1, 1))).await;
-        held
-    }
-
-    fn fake(&self) -> &Arc<Fake> {
-        &self.cluster.fake
-    }
-
-    async fn done(&self, command: Command) -> Reply {
-        self.cluster.proposer.propose_one(command.into()).await.unwrap().unwrap()
+    fn at_level(level: u32) -> Self {
+        let (cluster, service) = service_at(level);
+        // The TTL is longer than any test takes.
+        cluster.apply([open(1, 3_600_000), open(2, 3_600_000), Command::Claim(claim(1, 1))]);
+        Self { cluster, service }
     }
 
     fn queue(&self) -> QueueAnswer {
-        self.fake().replica.read(&Queue { name: Bytes::from(NAME), limit: 10 }).unwrap()
+        self.cluster.fake.replica.read(&Queue { name: Bytes::from(NAME), limit: 10 }).unwrap()
     }
 
     fn waiting(&self) -> u64 {
@@ -72,7 +51,7 @@ impl HeldLock {
 
     /// Counts the logged commands for which `so` returns true.
     fn count(&self, so: impl Fn(&Command) -> bool) -> usize {
-        let entries = self.fake().entries.lock();
+        let entries = self.cluster.fake.entries.lock();
         entries.iter().flat_map(|entry| &entry.requests).filter(|request| so(&request.command)).count()
     }
 
@@ -85,9 +64,16 @@ impl HeldLock {
     }
 
     /// Claims the lock for session 2, in a separate task.
-    fn ask(&self, attempt: u64) -> tokio::task::JoinHandle<Result<ClaimView, ServiceError>> {
+    fn ask(&self, attempt: u64) -> Asking {
         let service = self.service.clone();
         tokio::spawn(async move { service.claim(claim(2, attempt), None).await })
+    }
+
+    /// Asks, and waits until the claim is in the queue.
+    async fn queued(&self, attempt: u64) -> Asking {
+        let asking = self.ask(attempt);
+        until("the claim waits", || self.waiting() == 1).await;
+        asking
     }
 }
 
@@ -95,18 +81,9 @@ fn claim(session: u64, attempt: u64) -> Claim {
     Claim { attempt, ..Claim::new(NAME, SessionId(session)) }
 }
 
-async fn until(what: &str, mut so: impl FnMut() -> bool) {
-    let wait = async {
-        while !so() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    assert!(timeout(PATIENCE, wait).await.is_ok(), "never: {what}");
-}
-
 #[tokio::test]
 async fn a_wait_that_times_out_withdraws_its_claim() {
-    let held = HeldLock::new().await;
+    let held = HeldLock::new();
     let ended = held.service.claim(claim(2, 1), Some(Duration::from_millis(1))).await;
     assert_eq!(ended.unwrap_err(), ServiceError::WaitTimeout);
     until("the claim is withdrawn", || held.withdrawals() == 1 && held.waiting() == 0).await;
@@ -115,41 +92,36 @@ async fn a_wait_that_times_out_withdraws_its_claim() {
 
 #[tokio::test]
 async fn a_cancelled_wait_withdraws_its_claim() {
-    let held = HeldLock::new().await;
-    let asking = held.ask(1);
-    until("the claim waits", || held.waiting() == 1).await;
+    let held = HeldLock::new();
+    let asking = held.queued(1).await;
     asking.abort();
     until("the claim is withdrawn", || held.waiting() == 0).await;
-    let Reply::Released(owner) =
-        held.done(Command::ForceRelease { name: NAME.into(), token: 2, reason: String::new() }).await
-    else {
-        panic!("not released")
-    };
+    let force = Command::ForceRelease { name: NAME.into(), token: 2, reason: String::new() };
+    let Reply::Released(owner) = held.cluster.done(force).await else { panic!("not released") };
     assert_eq!(owner.session, SessionId(1), "the owner was left alone");
     assert!(held.queue().owners.is_empty(), "the abandoned claim wasn't granted");
 }
 
 #[tokio::test]
 async fn a_claim_in_flight_is_withdrawn_after_it_is_applied() {
-    let held = HeldLock::new().await;
+    let held = HeldLock::new();
     // Block all proposals.
-    held.fake().proposal_permits.forget_permits(PLENTY);
+    held.cluster.fake.proposal_permits.forget_permits(PLENTY);
     let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
     assert!(futures::poll!(&mut asking).is_pending());
     settle().await;
     drop(asking);
     settle().await;
     assert_eq!((held.claims(), held.withdrawals()), (1, 0));
-    held.fake().proposal_permits.add_permits(PLENTY);
+    held.cluster.fake.proposal_permits.add_permits(PLENTY);
     until("the claim came and went", || held.withdrawals() == 1 && held.waiting() == 0).await;
     assert_eq!(held.claims(), 2);
 }
 
 #[tokio::test]
 async fn an_earlier_attempt_does_not_withdraw_a_later_one() {
-    let held = HeldLock::new().await;
-    let first = held.ask(1);
-    until("the first attempt waits", || held.waiting() == 1).await;
+    let held = HeldLock::new();
+    let first = held.queued(1).await;
     // The client retries, as if over a new connection, before this member notices that the first
     // connection is gone.
     let second = held.ask(2);
@@ -157,7 +129,9 @@ async fn an_earlier_attempt_does_not_withdraw_a_later_one() {
     first.abort();
     until("the first attempt is withdrawn", || held.withdrawals() == 1).await;
     assert_eq!(held.waiting(), 1, "the claim is the second attempt's now");
-    held.done(Command::Release { name: NAME.into(), session: SessionId(1), which: Which::Suffix(Bytes::new()) }).await;
+    held.cluster
+        .done(Command::Release { name: NAME.into(), session: SessionId(1), which: Which::Suffix(Bytes::new()) })
+        .await;
     let granted = timeout(PATIENCE, second).await.expect("never granted").unwrap().unwrap();
     assert!(granted.owner && granted.session == SessionId(2));
     assert_eq!(held.queue().owners.len(), 1);
@@ -165,26 +139,25 @@ async fn an_earlier_attempt_does_not_withdraw_a_later_one() {
 
 #[tokio::test]
 async fn a_withdrawal_outlives_its_leader() {
-    let held = HeldLock::new().await;
-    let asking = held.ask(1);
-    until("the claim waits", || held.waiting() == 1).await;
+    let held = HeldLock::new();
+    let asking = held.queued(1).await;
     // The current leader commits nothing more, and the first answer of the next leader is lost.
     let lost = (ProposeError::Unknown, false);
-    held.fake().failures.lock().extend(std::iter::repeat_n(lost, 1000));
-    held.fake().forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
+    held.cluster.fake.failures.lock().extend(std::iter::repeat_n(lost, 1000));
+    held.cluster.fake.forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
     asking.abort();
-    until("the withdrawal was tried", || held.fake().failures.lock().len() < 1000).await;
+    until("the withdrawal was tried", || held.cluster.fake.failures.lock().len() < 1000).await;
     assert_eq!(held.waiting(), 1);
-    held.fake().lead(Leadership { term: 2, ..OTHER });
+    held.cluster.fake.lead(Leadership { term: 2, ..OTHER });
     until("the claim is withdrawn", || held.waiting() == 0).await;
-    let forwarded = held.fake().forwarded.lock().clone();
+    let forwarded = held.cluster.fake.forwarded.lock().clone();
     assert_eq!(forwarded.first(), Some(&(2, 1)));
     assert!(forwarded.len() >= 2, "{forwarded:?}");
 }
 
 #[tokio::test]
 async fn a_claim_that_is_refused_is_not_withdrawn() {
-    let held = HeldLock::new().await;
+    let held = HeldLock::new();
     let refused = held.service.claim(claim(9, 1), None).await;
     assert_eq!(refused.unwrap_err(), Refusal::SessionUnknown(SessionId(9)).into());
     let free = Claim { only_if_free: true, ..claim(2, 1) };
@@ -196,9 +169,8 @@ async fn a_claim_that_is_refused_is_not_withdrawn() {
 
 #[tokio::test]
 async fn a_claim_keeps_its_place_when_the_server_stops() {
-    let held = HeldLock::new().await;
-    let asking = held.ask(1);
-    until("the claim waits", || held.waiting() == 1).await;
+    let held = HeldLock::new();
+    let asking = held.queued(1).await;
     held.cluster.stopping.stop();
     let ended = timeout(PATIENCE, asking).await.expect("it never ends").unwrap();
     assert_eq!(ended.unwrap_err(), ReadError::Stopping.into());
@@ -208,9 +180,8 @@ async fn a_claim_keeps_its_place_when_the_server_stops() {
 
 #[tokio::test]
 async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session() {
-    let (cluster, service) = service();
-    apply(&cluster, vec![Command::RaiseLevel { level: LEVEL_CALLS }]);
-    enforce(&cluster, vec![rule(NAME, "l")]);
+    let (cluster, service) = service_at(LEVEL_CALLS);
+    cluster.enforce(vec![rule(NAME, "l")]);
     let [alice, root] = ["alice", "root"].map(|name| service.for_principal(Principal::named(name)));
     let before = cluster.fake.batches().len();
     let elsewhere = Claim { name: "other".into(), ..claim(1, 1) };
@@ -234,12 +205,12 @@ async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session
 async fn an_abandoned_copy_leaves_the_claim_to_the_other_copy() {
     for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
         for (attempts, abandoned) in [([1, 1], 0), ([1, 1], 1), ([ATTEMPT_DRAWN, u64::MAX], 1)] {
-            let held = HeldLock::at_level(level).await;
+            let held = HeldLock::at_level(level);
             let mut copies = Vec::from(attempts.map(|attempt| held.ask(attempt)));
             until("both copies wait", || held.claims() == 3).await;
             copies.remove(abandoned).abort();
             sleep(Duration::from_secs(1)).await;
-            held.done(Command::CloseSession { id: SessionId(1) }).await;
+            held.cluster.done(close(1)).await;
             assert!(timeout(PATIENCE, copies.remove(0)).await.unwrap().unwrap().unwrap().owner);
         }
     }
@@ -248,9 +219,8 @@ async fn an_abandoned_copy_leaves_the_claim_to_the_other_copy() {
 #[tokio::test(start_paused = true)]
 async fn an_unnumbered_copy_that_gives_up_spares_an_earlier_call_that_waits() {
     for (attempt, patience_ms) in [(1, 1), (1, 5000), (ATTEMPT_DRAWN, 1), (ATTEMPT_DRAWN, 5000)] {
-        let held = HeldLock::new().await;
-        let waiting = held.ask(attempt);
-        until("the first call waits", || held.waiting() == 1).await;
+        let held = HeldLock::new();
+        let waiting = held.queued(attempt).await;
         held.service.claim(claim(2, ATTEMPT_DRAWN), Some(Duration::from_millis(patience_ms))).await.unwrap_err();
         until("the copy is withdrawn", || held.withdrawals() == 1).await;
         assert_eq!(held.waiting(), 1);
@@ -263,14 +233,14 @@ async fn an_unnumbered_copy_that_gives_up_spares_an_earlier_call_that_waits() {
 async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
     for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
         for late in [1, 2, ATTEMPT_DRAWN] {
-            let held = HeldLock::at_level(level).await;
-            held.done(Command::CloseSession { id: SessionId(1) }).await;
+            let held = HeldLock::at_level(level);
+            held.cluster.done(close(1)).await;
             let granted = held.ask(1).await.unwrap().unwrap();
-            held.fake().proposal_permits.forget_permits(PLENTY);
+            held.cluster.fake.proposal_permits.forget_permits(PLENTY);
             let copy = held.ask(late);
             sleep(Duration::from_millis(100)).await;
             copy.abort();
-            held.fake().proposal_permits.add_permits(PLENTY);
+            held.cluster.fake.proposal_permits.add_permits(PLENTY);
             sleep(Duration::from_secs(1)).await;
             assert_eq!((held.claims(), held.queue().owners), (3, vec![granted]));
         }
@@ -280,8 +250,8 @@ async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
 #[tokio::test]
 async fn the_leader_disarms_an_older_members_withdrawal_but_not_its_requeue() {
     for late in [claim(1, 1), claim(1, ATTEMPT_DRAWN)] {
-        let held = HeldLock::at_level(LEVEL_CALLS - 1).await;
-        held.done(Command::Claim(late.clone())).await;
+        let held = HeldLock::at_level(LEVEL_CALLS - 1);
+        held.cluster.done(Command::Claim(late.clone())).await;
         let mut requests = vec![release_of(&late), Command::Claim(late.clone()).into(), release_of(&late)];
         disarm_unsafe_withdrawals(&mut requests);
         let replies = held.cluster.proposer.propose(requests).await.unwrap();
@@ -291,9 +261,9 @@ async fn the_leader_disarms_an_older_members_withdrawal_but_not_its_requeue() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_that_is_cancelled_in_the_queue_is_not_proposed() {
-    let held = HeldLock::new().await;
+    let held = HeldLock::new();
     let mut asking = held.service.claim(claim(2, 1), None);
-    let mut closing = Box::pin(held.service.write(Command::CloseSession { id: SessionId(1) }, None));
+    let mut closing = Box::pin(held.service.write(close(1), None));
     assert!(futures::poll!(&mut asking).is_pending() && futures::poll!(&mut closing).is_pending());
     drop((asking, closing));
     sleep(Duration::from_secs(1)).await;
@@ -302,9 +272,11 @@ async fn a_write_that_is_cancelled_in_the_queue_is_not_proposed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_whose_timeout_fits_into_a_pause_is_not_proposed_after_it() {
-    let held = HeldLock::new().await;
+    let held = HeldLock::new();
     let within =
         |seconds| Interest::lasting(Some(Duration::from_secs(seconds))).scope(held.service.claim(claim(1, 1), None));
+    // Let the member read its clock before the pause.
+    settle().await;
     tokio::time::advance(Duration::from_secs(3)).await;
     let (overdue, patient) = tokio::join!(within(1), within(10));
     assert!(overdue.is_err_and(|error| !error.may_be_done()) && patient.is_ok());

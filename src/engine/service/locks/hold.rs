@@ -21,12 +21,10 @@ use crate::{
         service::Service,
         write_path::{Scope, last_reply},
     },
-    errors::ServiceError,
-    headers::Header,
+    errors::{Result, ServiceError},
+    member::Header,
     proposer::{Interest, Renewed},
 };
-
-type Result<T> = std::result::Result<T, ServiceError>;
 
 /// A call waits for at most the TTL divided by this number, so that the next calls may fail.
 const WAITS_PER_TTL: u32 = 5;
@@ -42,9 +40,7 @@ const NEWS_KEYS_MAX: usize = 20_000;
 pub struct HoldCall {
     /// The holder's session, which a call without a token opens unless it exists.
     pub session: OpenSession,
-    /// The lock's name.
     pub name: Bytes,
-    /// The claim's mode.
     pub mode: Mode,
     /// The claim's value. A call with a token may leave it empty.
     pub value: Bytes,
@@ -59,9 +55,7 @@ pub struct HoldCall {
 /// The state of a holder's claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldState {
-    /// The claim waits in the queue.
     Waiting,
-    /// The claim owns the lock.
     Held {
         /// The length of the lease, counted from when the request was sent.
         valid_ms: u64,
@@ -95,9 +89,6 @@ impl Service {
 
     /// Renews sessions like [`Service::renew`], and lists each one's claims in the state of the
     /// returned header. A list is `None` if it would have delayed the answer too long.
-    ///
-    /// # Errors
-    /// As [`Service::renew`].
     pub async fn renew_with_claims(&self, ids: Vec<SessionId>) -> Result<(Renewed, Vec<Option<Claims>>, Header)> {
         let term = self.term_as_leader();
         let renewed = self.renew(ids.clone()).await?;

@@ -1,10 +1,12 @@
 //! Claims a name or a set of names, and waits for the grant. Locks and elections work alike.
 //!
+//! `Service::acquire` takes the steps of every claim, and `wait` has their code. A plain lock needs
+//! none of the other files:
+//!
 //! | file | job |
 //! |---|---|
 //! | `hold` | holds a lock by one repeated call, and tells renewals of their claims |
-//! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
-//! | `order` | decides when claims must go to the back of their queues |
+//! | `order` | decides when sets and priorities must go to the back of their queues |
 //! | `unnumbered` | lets a retry without a number withdraw the claim of a dead call |
 //! | `successor` | tells an election's leader that a candidate with a higher priority is next |
 //!
@@ -16,8 +18,6 @@
 #[cfg(test)]
 mod claim_tests;
 mod hold;
-#[cfg(madsim)]
-pub(crate) mod mistakes;
 mod order;
 mod successor;
 #[cfg(test)]
@@ -25,7 +25,10 @@ mod tests;
 mod unnumbered;
 mod wait;
 
-use std::time::Duration;
+use std::{
+    pin::{Pin, pin},
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
 use ringfence_core::{
@@ -36,21 +39,23 @@ use ringfence_core::{
     query::{CallsOf, ClaimByKey, Session},
 };
 
-pub use self::{
-    hold::{Claims, HoldCall, HoldState},
-    wait::Until,
-};
-pub(crate) use self::{
-    successor::successor,
-    wait::{Start, wait},
-};
+pub use self::hold::{Claims, HoldCall, HoldState};
+pub(crate) use self::successor::successor;
+use self::wait::Wait;
 use crate::{
     access::authorization::{self, Need},
     calls::service::Service,
-    errors::ServiceError,
+    errors::{Result, ServiceError},
 };
 
-type Result<T> = std::result::Result<T, ServiceError>;
+/// The point at which a claiming call returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// The call returns when the claim is in the queue, as an owner or a waiter.
+    Queued,
+    /// The call returns when the claim is an owner, or fails after this timeout.
+    Granted(Option<Duration>),
+}
 
 /// Dropping the future of one of these calls withdraws its claims.
 impl Service {
@@ -60,7 +65,7 @@ impl Service {
     /// The claim's refusal, [`ServiceError::WaitTimeout`], [`ServiceError::ClaimLost`]. If this
     /// member is leaving, the claim may stay in the queue.
     pub fn claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
-        Box::pin(async move { only(self.enqueue(None, vec![claim], Until::Granted(patience)).await?) })
+        Box::pin(async move { only(self.acquire(None, vec![claim], Until::Granted(patience)).await?) })
     }
 
     /// Opens the claim's session and makes the claim, in one log entry.
@@ -75,7 +80,7 @@ impl Service {
         until: Until,
     ) -> BoxFuture<'_, Result<ClaimView>> {
         let session = OpenSession::new(claim.session, ttl_ms, owner);
-        Box::pin(async move { only(self.enqueue(Some(session), vec![claim], until).await?) })
+        Box::pin(async move { only(self.acquire(Some(session), vec![claim], until).await?) })
     }
 
     /// Makes several claims in one log entry, all or none, and returns them in the same order. With
@@ -94,57 +99,65 @@ impl Service {
     ) -> BoxFuture<'_, Result<Vec<ClaimView>>> {
         Box::pin(async move {
             order::check_set(&claims)?;
-            self.enqueue(session, claims, until).await
+            self.acquire(session, claims, until).await
         })
     }
 
     /// Waits like [`Service::claim`] for a claim that [`Service::claim_with_ttl`] has queued. It
     /// needs no log entry if this member has applied the claim. The claim then doesn't list this
     /// call, so use it only for requests that can't be resent.
-    ///
-    /// # Errors
-    /// As [`Service::claim`].
     pub fn resume_claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
         let Some(found) = self.find_claim(&claim) else { return self.claim(claim, patience) };
         Box::pin(async move {
             self.count().await?;
-            only(wait(self, vec![claim], Start::Queued(vec![found]), Until::Granted(patience)).await?)
+            only(self.await_grant(vec![claim], vec![found], patience).await?)
         })
     }
 
-    async fn enqueue(
+    /// Proposes the claims, waits for the grant, and withdraws them if the caller gives up.
+    async fn acquire(&self, open: Option<OpenSession>, mut claims: Vec<Claim>, until: Until) -> Result<Vec<ClaimView>> {
+        let requests = self.prepare(open, &mut claims, until).await?;
+        let mut wait = Wait::new(self, claims);
+        let ended = match until {
+            Until::Queued => wait.propose(requests).await,
+            Until::Granted(patience) => {
+                let steps = pin!(async {
+                    let queued = wait.propose(requests).await?;
+                    wait.granted(queued).await
+                });
+                within(patience, steps).await
+            }
+        };
+        wait.end(ended).await
+    }
+
+    /// Takes the last steps of `acquire`, for claims that an earlier call has queued.
+    pub(crate) async fn await_grant(
         &self,
-        session: Option<OpenSession>,
-        mut claims: Vec<Claim>,
-        until: Until,
+        claims: Vec<Claim>,
+        queued: Vec<ClaimView>,
+        patience: Option<Duration>,
     ) -> Result<Vec<ClaimView>> {
+        let mut wait = Wait::resume(self, claims);
+        let ended = within(patience, pin!(wait.granted(queued))).await;
+        wait.end(ended).await
+    }
+
+    /// Checks the limits, gives the claims a new call id, and returns the log entry's requests.
+    async fn prepare(&self, open: Option<OpenSession>, claims: &mut [Claim], until: Until) -> Result<Vec<Request>> {
+        let (member, request) = (self.member(), |claim: &Claim| Request::from(Command::Claim(claim.clone())));
         let mut requests = Vec::with_capacity(claims.len() + 1);
-        if let Some(session) = session {
+        if let Some(session) = open {
             requests.push(self.accept(Command::OpenSession(session).into()).await?);
         }
         // Count a set as one request. Otherwise a large set could never pass a low rate limit.
         self.count().await?;
-        for claim in &claims {
-            self.member().check(&Command::Claim(claim.clone()).into()).await?;
+        for claim in &*claims {
+            member.check(&request(claim)).await?;
         }
-        self.identify(&mut claims, until).await?;
-        requests.extend(claims.iter().map(|claim| Request::from(Command::Claim(claim.clone()))));
-        wait(self, claims, Start::Unsent(requests), until).await
-    }
-
-    /// Gives the claims a new call id, if the cluster's level allows it.
-    async fn identify(&self, claims: &mut [Claim], until: Until) -> Result<()> {
-        #[cfg(madsim)]
-        ringfence_probes::plant!(LastCallTakesClaim => return Ok(()));
-        let member = self.member();
-        if member.replica.level() < LEVEL_CALLS {
-            // A call without an id can't withdraw, so make sure that this member isn't just behind.
-            member.proposer.opened().await?;
-            member.reader.linearizable().await?;
-        }
-        if member.replica.level() >= LEVEL_CALLS {
+        if self.has_call_ids().await? {
             let id = rand::random_range(1..=u64::MAX);
-            for claim in claims {
+            for claim in &mut *claims {
                 claim.call = id;
                 unnumbered::number(claim, member.replica.applied());
                 if until == Until::Queued {
@@ -152,7 +165,20 @@ impl Service {
                 }
             }
         }
-        Ok(())
+        requests.extend(claims.iter().map(request));
+        Ok(requests)
+    }
+
+    async fn has_call_ids(&self) -> Result<bool> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LastCallTakesClaim => return Ok(false));
+        let member = self.member();
+        if member.replica.level() < LEVEL_CALLS {
+            // A call without an id can't withdraw, so make sure that this member isn't just behind.
+            member.proposer.opened().await?;
+            member.reader.linearizable().await?;
+        }
+        Ok(member.replica.level() >= LEVEL_CALLS)
     }
 
     /// Looks in the locally applied state for a claim that was made in the entry that opened its
@@ -168,6 +194,16 @@ impl Service {
         let is_same = (&found.name, &found.suffix, found.mode) == (&claim.name, &claim.suffix, claim.mode);
         let is_untouched = matches!(state.read(&CallsOf(found.key.clone())).ok()?[..], [call] if call.is_opening());
         (is_same && is_untouched && (is_own || !member.replica.rules().enforced)).then_some(found)
+    }
+}
+
+/// Takes the wait by reference, so that a waiter's memory holds no second copy of it.
+async fn within<T>(patience: Option<Duration>, wait: Pin<&mut impl Future<Output = Result<T>>>) -> Result<T> {
+    let Some(patience) = patience else { return wait.await };
+    tokio::select! {
+        biased;
+        ended = wait => ended,
+        () = tokio::time::sleep(patience) => Err(ServiceError::WaitTimeout),
     }
 }
 

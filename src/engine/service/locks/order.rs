@@ -27,7 +27,6 @@ use crate::{
 /// bounds the work for each change of a long queue.
 const RIVALS_MAX: usize = 64;
 
-/// Checks a set's limits.
 pub(super) fn check_set(set: &[Claim]) -> Result<(), Refusal> {
     let value = set.first().map_or(&[][..], |claim| &claim.value);
     claims::check_set(set.iter().map(|claim| &claim.name[..]), value).map_err(Refusal::InvalidArgument)?;

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::{
     calls::service::{Freshness, Service},
-    errors::ServiceError,
+    errors::Result,
     watch::Signal,
 };
 
@@ -23,12 +23,7 @@ impl Service {
     /// # Errors
     /// [`Refusal::TokenStale`] if `token` isn't the leader's token, or stops being it. Otherwise as
     /// [`Service::read`].
-    pub fn await_successor(
-        &self,
-        name: Bytes,
-        token: Token,
-        after: Duration,
-    ) -> BoxFuture<'_, Result<ClaimView, ServiceError>> {
+    pub fn await_successor(&self, name: Bytes, token: Token, after: Duration) -> BoxFuture<'_, Result<ClaimView>> {
         Box::pin(async move {
             self.read(&Queue { name: name.clone(), limit: 1 }, Freshness::Linearizable).await?;
             tokio::select! {
@@ -42,12 +37,7 @@ impl Service {
 
 /// Does the work of [`Service::await_successor`]. This member must have applied the grant of
 /// `token`.
-pub(crate) async fn successor(
-    service: &Service,
-    name: Bytes,
-    token: Token,
-    after: Duration,
-) -> Result<ClaimView, ServiceError> {
+pub(crate) async fn successor(service: &Service, name: Bytes, token: Token, after: Duration) -> Result<ClaimView> {
     let signal = service.member().hub.queue_order(name.clone());
     let mut rivals = Rivals { service, query: Queue { name, limit: 1 }, token, signal };
     loop {
@@ -78,7 +68,7 @@ struct Rivals<'a> {
 
 impl Rivals<'_> {
     /// The first waiter, if it outranks the leader.
-    fn first(&self) -> Result<Option<ClaimView>, ServiceError> {
+    fn first(&self) -> Result<Option<ClaimView>> {
         let (queue, _) = self.service.look(&self.query)?;
         let leader = queue.owners.first().filter(|leader| leader.token == self.token);
         let priority = priority_of(&leader.ok_or(Refusal::TokenStale { token: self.token })?.suffix).unwrap_or(0);
@@ -86,7 +76,7 @@ impl Rivals<'_> {
     }
 
     /// Waits until this rival is no longer the first waiter.
-    async fn replaced(&mut self, rival: &ClaimView) -> Result<(), ServiceError> {
+    async fn replaced(&mut self, rival: &ClaimView) -> Result<()> {
         while self.first()?.is_some_and(|first| first.token == rival.token) {
             self.signal.raised().await;
         }

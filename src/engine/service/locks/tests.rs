@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use ringfence_consensus::ProposeError;
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Entry, OpenSession, Refusal, SessionId, Token, Which,
-    levels::LEVEL_CALLS, query::Queue,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, OpenSession, Refusal, SessionId, Token, Which, levels::LEVEL_CALLS,
+    query::Queue,
 };
 use tokio::{
     task::JoinHandle,
@@ -13,17 +12,8 @@ use tokio::{
 };
 
 use crate::{
-    Service, ServiceError, Until,
-    access::authorization::{
-        Principal,
-        tests::{apply, enforce, rule, service},
-    },
-    proposer::{fake::FakeCluster, wall_ms},
-    reader::ReadError,
+    Service, ServiceError, Until, access::authorization::Principal, fake::*, proposer::wall_ms, reader::ReadError,
 };
-
-/// A timeout far longer than any step takes. A test that waits this long has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 type Waiting = JoinHandle<Result<Vec<ClaimView>, ServiceError>>;
 
@@ -39,34 +29,28 @@ impl Queues {
     }
 
     fn at_level(level: u32) -> Self {
-        let (cluster, service) = service();
-        apply(&cluster, vec![Command::RaiseLevel { level }]);
-        let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""));
-        apply(&cluster, (1..=5).map(open).collect());
+        let (cluster, service) = service_at(level);
+        cluster.apply((1..=5).map(|id| open(id, 3_600_000)));
         Self { cluster, service }
     }
 
     fn put(&self, claims: Vec<Claim>) {
-        apply(&self.cluster, claims.into_iter().map(Command::Claim).collect());
+        self.cluster.apply(claims.into_iter().map(Command::Claim));
     }
 
     fn release(&self, name: &'static str, session: u64) {
         let which = Which::Token(self.token(name, session));
-        apply(&self.cluster, vec![Command::Release { name: name.into(), session: SessionId(session), which }]);
+        self.cluster.apply([Command::Release { name: name.into(), session: SessionId(session), which }]);
     }
 
     /// Lets session 5 lead `e` with priority 9, for a term of this length that ends now.
     fn favourite_leads(&self, length: Duration) {
-        let apply_at = |wall_ms, command: Command| {
-            self.cluster.fake.apply(&Entry { wall_ms, requests: vec![command.into()], ..Entry::default() });
-        };
         // Entries from the future have no age, so the test's own speed doesn't shorten a pause.
         let now = wall_ms() + 3_600_000;
-        apply_at(now - length.as_millis() as u64, Command::Claim(candidate(5, 9, 1).remove(0)));
-        apply_at(
-            now,
-            Command::Release { name: "e".into(), session: SessionId(5), which: Which::Token(self.token("e", 5)) },
-        );
+        let (claim, session) = (Command::Claim(candidate(5, 9, 1).remove(0)), SessionId(5));
+        self.cluster.fake.apply(&entry(now - length.as_millis() as u64, [claim]));
+        let which = Which::Token(self.token("e", 5));
+        self.cluster.fake.apply(&entry(now, [Command::Release { name: "e".into(), session, which }]));
     }
 
     fn ask(&self, claims: Vec<Claim>) -> Waiting {
@@ -86,12 +70,7 @@ impl Queues {
     /// Waits until these sessions stand in the queue, in this order.
     async fn reach(&self, name: &'static str, sessions: &[u64]) {
         let order = || Vec::from_iter(self.claims(name).iter().map(|claim| claim.session.0));
-        let reached = async {
-            while order() != sessions {
-                sleep(Duration::from_millis(1)).await;
-            }
-        };
-        assert!(timeout(PATIENCE, reached).await.is_ok(), "{name} has {:?}, not {sessions:?}", order());
+        until(&format!("{name} has {sessions:?}"), || order() == sessions).await;
     }
 }
 
@@ -120,10 +99,8 @@ async fn a_set_owns_its_free_locks_and_is_granted_with_the_last() {
     queues.release("b", 1);
     let granted = ended(waiting).await.unwrap();
     let first = granted[0].token;
-    assert_eq!(
-        Vec::from_iter(granted.iter().map(|claim| (claim.owner, claim.token - first))),
-        [(true, 0), (true, 1), (true, 2)]
-    );
+    let places = Vec::from_iter(granted.iter().map(|claim| (claim.owner, claim.token - first)));
+    assert_eq!(places, [(true, 0), (true, 1), (true, 2)]);
 }
 
 #[tokio::test]
@@ -171,7 +148,7 @@ async fn a_set_that_fails_in_any_way_leaves_no_claim() {
 #[tokio::test]
 async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
     let queues = Queues::new();
-    enforce(&queues.cluster, vec![rule("a", "l")]);
+    queues.cluster.enforce(vec![rule("a", "l")]);
     let (alice, before) = (queues.service.for_principal(Principal::named("alice")), queues.cluster.fake.batches());
     let many = (0..33).flat_map(|_| set(&["a"], 6, 1)).collect();
     let large = set(&["a", "a2"], 6, 1).into_iter().map(|claim| Claim { value: vec![0; 1025].into(), ..claim });
@@ -213,7 +190,7 @@ async fn a_requeue_with_an_unknown_outcome_reports_no_grant() {
     queues.put(set(&["e"], 1, 1));
     let low = queues.ask(candidate(2, 1, 1));
     queues.reach("e", &[1, 2]).await;
-    queues.cluster.fake.failures.lock().push_back((ProposeError::Unknown, false));
+    queues.cluster.fake.lose_answer(false);
     queues.put(candidate(3, 9, 1));
     assert_eq!(ended(low).await, Err(ReadError::NoLeader.into()));
     queues.reach("e", &[1, 2, 3]).await;

@@ -8,35 +8,31 @@
 //! - This member is leaving, or can't write. The claims stay queued, so the client can go on
 //!   waiting through another member without losing its position.
 
-use std::{
-    fmt::Display,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use futures::future::select_all;
 use ringfence_core::{
     Claim, ClaimView, Refusal, Reply, Request, Span, Token,
     query::{CallsOf, ClaimByKey, Queue},
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
-#[cfg(madsim)]
-use super::mistakes::{is_set, split};
 use super::{order, unnumbered};
 use crate::{
     access::authorization::{Lasting, Need},
     calls::{service::Service, write_path::Scope},
-    errors::ServiceError,
+    errors::{Result, ServiceError},
     member::{Leaving, Member},
     proposer::{
         Interest, Replies, WriteError,
         withdrawals::{self, Claiming, Withdrawal, call_of, has_claimed},
     },
+    telemetry::trace::TraceSpan,
     watch::Signal,
 };
-
-type Result<T> = std::result::Result<T, ServiceError>;
 
 /// How long a failed wait delays its error in order to withdraw its claim first. The claim is
 /// therefore usually gone when the caller sees the error. A withdrawal that takes longer continues
@@ -46,64 +42,9 @@ const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
 /// Maximum number of preceding claims whose tokens a trace records.
 const IN_FRONT_MAX: usize = 16;
 
-/// The point at which a claiming call returns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
-    /// The call returns when the claim is in the queue, as an owner or a waiter.
-    Queued,
-    /// The call returns when the claim is an owner, or fails after this timeout.
-    Granted(Option<Duration>),
-}
-
-/// The state of the claims when their wait begins.
-pub(crate) enum Start {
-    /// These requests will make the claims.
-    Unsent(Vec<Request>),
-    Queued(Vec<ClaimView>),
-}
-
-/// Waits for claims that share their session, suffix and attempt. Dropping the future withdraws
+/// One call's wait for claims that share their session, suffix and attempt. Dropping it withdraws
 /// them.
-pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, until: Until) -> Result<Vec<ClaimView>> {
-    let span = service.principal().trace().and_then(|trace| trace.span(Instant::now()));
-    let in_front = span.as_ref().map(|_| Vec::new());
-    let mut wait =
-        Wait { service, claims, is_queued: false, has_requeued: false, joined: None, claiming: None, in_front };
-    let ended = match until {
-        Until::Queued => wait.queued(start).await,
-        Until::Granted(None) => wait.granted(start).await,
-        Until::Granted(Some(time)) => tokio::select! {
-            biased;
-            ended = wait.granted(start) => ended,
-            () = tokio::time::sleep(time) => Err(ServiceError::WaitTimeout),
-        },
-    };
-    // Record no span if the claim is only queued. The later call that waits for the grant records
-    // it.
-    let span = span.filter(|_| !ended.as_ref().is_ok_and(|views| !all_own(views)));
-    if let Some((span, claim)) = span.zip(wait.claims.first()) {
-        let token = ended.as_ref().ok().and_then(|views| views.first()).map(|view| view.token);
-        let error = ended.as_ref().err().map(|error| error as &dyn Display);
-        span.record_claim(&claim.name, token, wait.in_front.as_deref().unwrap_or_default(), error);
-    }
-    match &ended {
-        Err(error) if wait.must_withdraw(error) => {
-            let (done, withdrawn) = oneshot::channel();
-            wait.withdraw(Some(done));
-            let _ = timeout(WITHDRAWAL_PATIENCE, withdrawn).await;
-        }
-        Ok(views) if all_own(views) => {
-            let waited_ms = views.iter().map(|view| view.granted_wall_ms.saturating_sub(view.claimed_wall_ms)).max();
-            ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms.unwrap_or_default()));
-        }
-        _ => {}
-    }
-    wait.claims.clear();
-    ended
-}
-
-/// A wait that withdraws its claims when it is dropped.
-struct Wait<'a> {
+pub(super) struct Wait<'a> {
     service: &'a Service,
     /// The claims to withdraw if the wait is dropped. Empty once there is nothing left to withdraw.
     claims: Vec<Claim>,
@@ -114,33 +55,36 @@ struct Wait<'a> {
     /// A later entry may have replaced the claims.
     has_requeued: bool,
     /// When the call had joined its claims.
-    joined: Option<tokio::time::Instant>,
+    joined: Option<Instant>,
     /// The proposal, while its outcome isn't known.
     claiming: Option<Claiming>,
-    /// The tokens that were ahead in the queue when the wait began. Only a traced wait collects
-    /// them.
-    in_front: Option<Vec<Token>>,
+    span: Option<TraceSpan>,
+    /// For the span: the tokens that were ahead in the queue when the wait began.
+    in_front: Vec<Token>,
 }
 
-impl Wait<'_> {
-    /// Returns the claims once they stand in their queues with consecutive tokens.
-    async fn queued(&mut self, start: Start) -> Result<Vec<ClaimView>> {
-        let views = match start {
-            Start::Unsent(requests) => {
-                let replies = self.propose(requests).await?;
-                self.views(replies)?
-            }
-            Start::Queued(views) => {
-                self.is_queued = true;
-                views
-            }
-        };
-        self.joined = Some(tokio::time::Instant::now());
-        if order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
+impl<'a> Wait<'a> {
+    pub fn new(service: &'a Service, claims: Vec<Claim>) -> Self {
+        let (span, in_front) = (service.principal().span(), Vec::new());
+        Self { service, claims, is_queued: false, has_requeued: false, joined: None, claiming: None, span, in_front }
     }
 
-    async fn granted(&mut self, start: Start) -> Result<Vec<ClaimView>> {
-        let views = self.queued(start).await?;
+    /// Begins a wait for claims that are already queued.
+    pub fn resume(service: &'a Service, claims: Vec<Claim>) -> Self {
+        let mut wait = Self::new(service, claims);
+        (wait.is_queued, wait.joined) = (true, Some(Instant::now()));
+        wait
+    }
+
+    /// Puts the claims into their queues. A set's tokens are consecutive afterwards.
+    pub async fn propose(&mut self, requests: Vec<Request>) -> Result<Vec<ClaimView>> {
+        let views = claimed(self.send(requests).await?, self.claims.len())?;
+        self.joined = Some(Instant::now());
+        if views.len() == 1 || order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
+    }
+
+    /// Waits until all claims are owners.
+    pub async fn granted(&mut self, views: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
         if all_own(&views) {
             return Ok(views);
         }
@@ -152,6 +96,32 @@ impl Wait<'_> {
             ended = self.follow(views) => ended,
             why = service.member().leaving() => Err(why.into()),
         }
+    }
+
+    /// Records the outcome, and withdraws the claims if the caller has given up on them.
+    pub async fn end(mut self, ended: Result<Vec<ClaimView>>) -> Result<Vec<ClaimView>> {
+        // Record no span if the claim is only queued. The later call that waits for the grant
+        // records it.
+        let span = self.span.take().filter(|_| !ended.as_ref().is_ok_and(|views| !all_own(views)));
+        if let Some((span, claim)) = span.zip(self.claims.first()) {
+            let token = ended.as_ref().ok().and_then(|views| views.first()).map(|view| view.token);
+            let error = ended.as_ref().err().map(|error| error as &dyn Display);
+            span.record_claim(&claim.name, token, &self.in_front, error);
+        }
+        match &ended {
+            Err(error) if self.must_withdraw(error) => {
+                let (done, withdrawn) = oneshot::channel();
+                self.withdraw(Some(done));
+                let _ = timeout(WITHDRAWAL_PATIENCE, withdrawn).await;
+            }
+            Ok(views) if all_own(views) => {
+                let waited_ms = views.iter().map(|view| view.granted_wall_ms.saturating_sub(view.claimed_wall_ms));
+                ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms.max().unwrap_or_default()));
+            }
+            _ => {}
+        }
+        self.claims.clear();
+        ended
     }
 
     /// Rereads the claims after each change, until one state shows all of them as owners.
@@ -168,8 +138,8 @@ impl Wait<'_> {
             |view: &ClaimView| Lasting::new(member, service.principal(), Need::Lock(Span::Key(view.name.clone())));
         let mut rights: Vec<Lasting> = views.iter().map(right).collect();
         member.replica.wait_revision(newest_token(&views)).await;
-        if let Some(tokens) = &mut self.in_front {
-            *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
+        if self.span.is_some() {
+            self.in_front = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
         }
         let mut has_objected = false;
         loop {
@@ -194,7 +164,7 @@ impl Wait<'_> {
         let calls = self.service.member().replica.read(&CallsOf(view.key.clone()))?;
         let Some(requests) = unnumbered::objection(&calls, claim) else { return Ok(false) };
         self.has_requeued = true;
-        match self.propose(requests).await {
+        match self.send(requests).await {
             Err(error) if error.may_be_done() => Err(Leaving::CutOff.into()),
             // A refusal doesn't end the wait: the later call may never give up.
             _ => Ok(true),
@@ -207,14 +177,14 @@ impl Wait<'_> {
         self.has_requeued = true;
         let level = self.service.member().replica.level();
         let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
-        let replies = match self.propose(requests).await {
+        let replies = match self.send(requests).await {
             #[cfg(madsim)]
             Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
             // The claims' tokens are unknown now. The client's retry finds them.
             Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
             replies => replies?,
         };
-        self.views(order::without_guard(replies)).map_err(|error| match error {
+        claimed(order::without_guard(replies), self.claims.len()).map_err(|error| match error {
             // Another call may have reported one of the claims, or an operator has released it.
             ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
             error => error,
@@ -223,11 +193,17 @@ impl Wait<'_> {
 
     /// Proposes in a separate task, which outlives a cancelled caller: the withdrawal must wait
     /// until the claims' outcome is known.
-    async fn propose(&mut self, mut requests: Vec<Request>) -> Result<Replies> {
+    async fn send(&mut self, mut requests: Vec<Request>) -> Result<Replies> {
         let (service, call) = (self.service.clone(), Arc::new(()));
         let claiming = tokio::spawn(Interest::current().while_alive(&call).scope(async move {
             #[cfg(madsim)]
-            ringfence_probes::plant!(SetInTwoEntries if is_set(&requests) => return split(&service, requests).await);
+            if requests.iter().filter(|it| matches!(it.command, ringfence_core::Command::Claim(_))).count() > 1
+                && ringfence_probes::plant!(SetInTwoEntries)
+            {
+                let mut last = requests.split_off(requests.len() - 1);
+                let replies = service.execute(&mut requests, Scope::All, &mut 0).await?;
+                return Ok([replies, service.execute(&mut last, Scope::All, &mut 0).await?].concat());
+            }
             service.execute(&mut requests, Scope::All, &mut 0).await
         }));
         let outcome = self.claiming.insert(claiming).await;
@@ -236,17 +212,6 @@ impl Wait<'_> {
         let outcome = outcome.map_err(|_| Leaving::Stopping)?;
         self.is_queued |= has_claimed(&outcome, self.claims.len());
         outcome
-    }
-
-    /// Returns the claims from an entry's replies, or the first refusal among the replies.
-    fn views(&self, replies: Replies) -> Result<Vec<ClaimView>> {
-        let mut views = Vec::with_capacity(self.claims.len());
-        for reply in replies {
-            if let Reply::Claimed(view) = reply? {
-                views.push(view);
-            }
-        }
-        if views.len() == self.claims.len() { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
     }
 
     /// Whether to withdraw the claims after this error. True if the client won't retry and some
@@ -316,6 +281,17 @@ fn find_place(member: &Member, claims: &[Claim], views: &[ClaimView], priority: 
     }
     let Some((claim, priority)) = found.first().zip(priority) else { return Ok(Place::Waiting) };
     Ok(order::outranked_in(&state, &member.hub.probation, claim, priority)?.map_or(Place::Waiting, Place::OutrankedIn))
+}
+
+/// Returns the `count` claims in an entry's replies, or the first refusal among the replies.
+fn claimed(replies: Replies, count: usize) -> Result<Vec<ClaimView>> {
+    let mut views = Vec::with_capacity(count);
+    for reply in replies {
+        if let Reply::Claimed(view) = reply? {
+            views.push(view);
+        }
+    }
+    if views.len() == count { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
 }
 
 async fn any_raised(signals: &mut [Signal]) {

@@ -20,18 +20,15 @@ use crate::{
     ServiceError,
     access::authorization::{self, Need, Principal, everything},
     calls::service::Service,
+    errors::Result,
 };
 
 /// A caller's effective rights. Callers with equal rights see the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permissions {
-    /// The caller may administer the cluster.
     pub admin: bool,
-    /// The keys that the caller may read.
     pub read: KeySet,
-    /// The keys that the caller may write.
     pub write: KeySet,
-    /// The lock names that the caller may claim.
     pub lock: KeySet,
     /// The lock names whose owners and waiters the caller may see.
     see: KeySet,
@@ -62,41 +59,25 @@ impl Permissions {
 
 impl Service {
     /// Returns the caller's rights by the locally applied rules.
-    ///
-    /// # Errors
-    /// [`ServiceError::Unidentified`].
-    pub fn permissions(&self) -> Result<Permissions, ServiceError> {
+    pub fn permissions(&self) -> Result<Permissions> {
         authorization::check(self.member(), self.principal(), &Vec::new())?;
         Ok(Permissions::of(self.principal(), &self.member().replica.state().1))
     }
 
     /// Counts a request against the caller's rate limit, and runs a search under the limits for
     /// long reads.
-    ///
-    /// # Errors
-    /// [`ServiceError::Unidentified`]; as [`Service::fresh`].
-    pub async fn browse<T: Send + 'static>(
-        &self,
-        search: impl FnOnce(&Visible) -> T + Send + 'static,
-    ) -> Result<T, ServiceError> {
+    pub async fn browse<T: Send + 'static>(&self, search: impl FnOnce(&Visible) -> T + Send + 'static) -> Result<T> {
         self.count().await?;
         self.survey(search).await
     }
 
     /// Runs a search like [`Service::browse`], but doesn't count it against the caller's rate. Use
     /// it for summaries that the protocol caches.
-    ///
-    /// # Errors
-    /// [`ServiceError::Unidentified`], [`ServiceError::Read`].
-    pub async fn survey<T: Send + 'static>(
-        &self,
-        search: impl FnOnce(&Visible) -> T + Send + 'static,
-    ) -> Result<T, ServiceError> {
+    pub async fn survey<T: Send + 'static>(&self, search: impl FnOnce(&Visible) -> T + Send + 'static) -> Result<T> {
         let service = self.clone();
-        self.member().reader.long().run(move || Visible::to(&service).map(|visible| search(&visible))).await?
+        self.read_long(move || Visible::to(&service).map(|visible| search(&visible))).await?
     }
 
-    /// Returns the history of the cluster's members.
     pub fn roster(&self) -> Roster {
         self.member().history.roster.lock().clone()
     }
@@ -104,7 +85,7 @@ impl Service {
     /// Marks a name as an election, so that operators see it listed as one. Does nothing unless the
     /// caller may campaign for that name.
     pub fn note_election(&self, name: &Bytes) {
-        if authorization::check(self.member(), self.principal(), &Need::Lock(Span::Key(name.clone()))).is_ok() {
+        if self.is_allowed(&Need::Lock(Span::Key(name.clone()))) {
             self.member().history.elections.mark(name);
         }
     }
@@ -127,12 +108,11 @@ pub enum Bond {
     Holds(Bytes),
     /// A claim that waits for this lock.
     Waits(Bytes),
-    /// A plain key.
     Key,
 }
 
 impl Visible {
-    fn to(service: &Service) -> Result<Self, ServiceError> {
+    fn to(service: &Service) -> Result<Self> {
         let history = service.member().history.clone();
         // Read the history before the state, so that the rules are at least as new as the history
         // that they filter.
@@ -143,12 +123,10 @@ impl Visible {
         Ok(Self { state, stats, may, holds, elections, history })
     }
 
-    /// The rights that filter this view.
     pub fn permissions(&self) -> &Permissions {
         &self.may
     }
 
-    /// The state's revision.
     pub fn revision(&self) -> u64 {
         self.stats.revision
     }
@@ -162,7 +140,7 @@ impl Visible {
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`], or a refusal if the name is invalid.
-    pub fn queue(&self, name: &Bytes, limit: usize) -> Result<QueueAnswer, ServiceError> {
+    pub fn queue(&self, name: &Bytes, limit: usize) -> Result<QueueAnswer> {
         if !self.may.see.contains(name) {
             let what = Need::See(Span::Key(name.clone())).to_string();
             return Err(ServiceError::Forbidden { principal: self.may.user.clone(), what });
@@ -170,7 +148,6 @@ impl Visible {
         Ok(self.state.read(&Queue { name: name.clone(), limit })?)
     }
 
-    /// Whether clients use this name as an election.
     pub fn is_election(&self, name: &[u8]) -> bool {
         self.elections.contains(name)
     }
@@ -185,7 +162,6 @@ impl Visible {
         self.state.key_ref(claim.key).filter(|version| version.claim).map_or(&[], |version| version.value)
     }
 
-    /// Returns a lock's history.
     pub fn history_of(&self, name: &[u8]) -> LockHistory<'_> {
         if self.may.see.contains(name) { self.holds.of(name) } else { LockHistory::default() }
     }
@@ -249,7 +225,6 @@ impl Visible {
         Some(end_ms.saturating_sub(self.stats.clock_ms))
     }
 
-    /// Whether the caller may close a session.
     pub fn may_close(&self, session: SessionId) -> bool {
         self.state.read(&ActsFor { principal: &self.may.user, session }).unwrap_or(false)
     }

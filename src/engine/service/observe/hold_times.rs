@@ -10,14 +10,12 @@ use ringfence_replica::{Observer, Replica};
 use crate::proposer::ConsensusSlot;
 
 /// Records the length of each hold that ends.
-pub struct Holding {
-    consensus: ConsensusSlot,
-}
+pub struct Holding(ConsensusSlot);
 
 impl Holding {
     /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(replica: &Arc<Replica>, consensus: ConsensusSlot) {
-        replica.observe(Arc::new(Self { consensus }));
+        replica.observe(Arc::new(Self(consensus)));
     }
 }
 
@@ -30,7 +28,7 @@ impl Observer for Holding {
             ended.filter_map(|(claim, tenure)| Some(((claim.token, claim.session), tenure.granted_wall_ms?))).collect();
         // Record only on the leader. That also skips the entries replayed at startup, which were
         // already measured before the restart.
-        if !held.is_empty() && self.consensus.get().is_some_and(|node| node.leadership().is_me) {
+        if !held.is_empty() && self.0.get().is_some_and(|node| node.leadership().is_me) {
             for granted_ms in held.into_values() {
                 LOCK_HOLD.took(Duration::from_millis(entry.wall_ms.saturating_sub(granted_ms)));
             }
@@ -42,33 +40,26 @@ impl Observer for Holding {
 
 #[cfg(test)]
 mod tests {
-    use ringfence_core::{Claim, Command, OpenSession, Request, SessionId};
+    use ringfence_core::{Claim, Command, SessionId};
 
     use super::*;
-    use crate::proposer::fake::{ME, fake_cluster};
-
-    fn entry(wall_ms: u64, commands: Vec<Command>) -> Entry {
-        Entry { requests: commands.into_iter().map(Request::from).collect(), wall_ms, ..Entry::default() }
-    }
+    use crate::fake::{ME, close, entry, fake_cluster, open};
 
     #[tokio::test]
     async fn locks_that_end_with_their_session_are_measured_even_after_a_snapshot() {
-        let (replica, leads) = (Replica::new(), fake_cluster(ME, 1000));
-        let consensus = ConsensusSlot::default();
-        consensus.set(leads.fake.clone());
+        let cluster = fake_cluster(ME, 1000);
+        let (replica, consensus) = (Replica::new(), cluster.proposer.consensus());
         Holding::follow(&replica, consensus.clone());
-        let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 60_000, "a program"));
         let claim = |id| Command::Claim(Claim::new("l", SessionId(id)));
-        let commands = vec![open(1), open(2), claim(1), claim(2)];
-        replica.apply(1, Some(&entry(1_000, commands)));
+        replica.apply(1, Some(&entry(1_000, [open(1, 60_000), open(2, 60_000), claim(1), claim(2)])));
         let before = LOCK_HOLD.sum();
-        replica.apply(2, Some(&entry(31_000, vec![Command::CloseSession { id: SessionId(1) }])));
+        replica.apply(2, Some(&entry(31_000, vec![close(1)])));
         assert!((LOCK_HOLD.sum() - before - 30.0).abs() < 1e-6);
 
         let restarted = Replica::new();
         Holding::follow(&restarted, consensus);
         restarted.install(2, replica.state().1);
-        restarted.apply(3, Some(&entry(41_000, vec![Command::CloseSession { id: SessionId(2) }])));
+        restarted.apply(3, Some(&entry(41_000, vec![close(2)])));
         assert!((LOCK_HOLD.sum() - before - 40.0).abs() < 1e-6);
     }
 }

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    ClaimView,
-    query::{Queue, QueueSummary, Queues},
+    ClaimView, Span,
+    query::{Queue, QueueSummary},
 };
 
 use crate::{
     Service,
-    access::authorization::{self, everything},
+    access::authorization::{Need, everything},
 };
 
 /// Lock queues, each with its oldest waiter. The queue whose waiter has waited longest comes first.
@@ -42,12 +42,6 @@ impl LongestWaits {
     /// Returns the waits, if this caller may list all locks.
     pub fn shown_to(&self, caller: &Service) -> Option<&[(QueueSummary, ClaimView)]> {
         // Don't audit a failed check: the request still succeeds, only without this list.
-        authorization::check(
-            caller.member(),
-            caller.principal(),
-            &Queues { prefix: Bytes::new(), after: Bytes::new(), limit: 0 },
-        )
-        .ok()
-        .map(|()| &self.0[..])
+        caller.is_allowed(&Need::See(Span::Prefix(Bytes::new()))).then_some(&self.0)
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Acknowledged {
 impl Acknowledged {
     /// Records the leader's replies. Call this before passing the replies on to the clients.
     pub fn note(&self, replies: &[Result<Reply, Refusal>]) {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OwnWriteMissed => return);
         for reply in replies.iter().flatten() {
             match reply {
                 Reply::Txn(reply) => self.revision.fetch_max(reply.revision, Ordering::AcqRel),

@@ -15,9 +15,10 @@ use super::{
     inner::Inner,
     queueing::{lanes::Kind, queue::Queue},
 };
-#[cfg(not(madsim))]
-use crate::telemetry::slow;
-use crate::telemetry::trace::TraceSpan;
+use crate::telemetry::{
+    slow,
+    trace::{self, TraceSpan},
+};
 
 /// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
 const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
@@ -30,9 +31,7 @@ pub(super) enum Way {
     There(u64),
 }
 
-/// The outcome of a batch.
 enum Fate {
-    /// The batch was applied.
     Done(Replies),
     /// The batch was certainly not applied.
     NotDone,
@@ -60,7 +59,7 @@ pub(super) async fn carry(inner: &Inner, kind: Kind, way: &Way, batch: Vec<Group
 async fn outlast(inner: &Inner, kind: Kind, way: &Way, batch: &Mutex<Vec<Group>>) {
     let Way::There(asked) = *way else { return std::future::pending().await };
     inner.consensus.until(|now| now.cut_off || now.leader.is_some_and(|leader| leader != asked)).await;
-    if !inner.node().is_some_and(|node| node.leadership().cut_off) {
+    if !inner.consensus.get().is_some_and(|node| node.leadership().cut_off) {
         let now = Instant::now();
         let is_safe = |group: &&mut Group| group.repeatable && group.deadline > now;
         let again = batch.lock().iter_mut().filter(is_safe).map(Group::take_for_resending).collect();
@@ -70,7 +69,7 @@ async fn outlast(inner: &Inner, kind: Kind, way: &Way, batch: &Mutex<Vec<Group>>
 }
 
 async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
-    let Some(node) = inner.node() else {
+    let Some(node) = inner.consensus.get() else {
         return Fate::Stopped;
     };
     let requests: Vec<_> = batch.lock().iter().flat_map(|group| group.requests.iter().cloned()).collect();
@@ -91,7 +90,6 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
                 Ok(proposed) => {
                     let time = begun.elapsed();
                     ENTRY_COMMIT.took(time);
-                    #[cfg(not(madsim))]
                     note_times(inner, &batch.lock(), begun, time, slow::Way::Here(proposed.index));
                     Fate::Done(admitted.replies(proposed.replies))
                 }
@@ -113,15 +111,13 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
             let left = if ringfence_probes::plant!(ForwardedTwice) { left / 8 } else { left };
             #[cfg(madsim)]
             ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
-            #[cfg(not(madsim))]
             let begun = Instant::now();
-            let spans = forwarded(&batch.lock());
+            let spans = trace::spans(batch.lock().iter().flat_map(|group| &group.spans).map(TraceSpan::trace));
             let traces = spans.iter().map(|span| span.trace().to_string()).collect();
             let answer = node.forward_propose(*leader, requests, traces, left).await;
             spans.into_iter().for_each(|span| span.record_forward(*leader));
             match answer {
                 Ok(replies) => {
-                    #[cfg(not(madsim))]
                     note_times(inner, &batch.lock(), begun, begun.elapsed(), slow::Way::There(*leader));
                     #[cfg(madsim)]
                     ringfence_probes::hit(ringfence_probes::marks::WRITE_FORWARDED);
@@ -142,22 +138,16 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
     }
 }
 
-/// Starts a forwarding span in each trace of the batch.
-fn forwarded(batch: &[Group]) -> Vec<TraceSpan> {
-    let spans = batch.iter().flat_map(|group| &group.spans);
-    spans.filter_map(|span| span.trace().span(std::time::Instant::now())).collect()
-}
-
 /// Records a batch's queue and commit times in its traces, and logs slow writes.
-#[cfg(not(madsim))]
+#[allow(clippy::useless_conversion, reason = "the simulation has only one type of instant")]
 fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, way: slow::Way) {
     for group in batch {
         let queue = super::group::PATIENCE.saturating_sub(group.deadline - left);
         inner.slow.write(&group.requests, queue, commit, way);
         for span in &group.spans {
             match way {
-                slow::Way::Here(entry) => span.record_entry(left.into_std(), commit, entry),
-                slow::Way::There(_) => span.record_queue(left.into_std()),
+                slow::Way::Here(entry) => span.record_entry(left.into(), commit, entry),
+                slow::Way::There(_) => span.record_queue(left.into()),
             }
         }
     }

@@ -69,6 +69,8 @@ impl Clock {
         #[cfg(madsim)]
         let gap = ringfence_probes::hooks::drifted(gap);
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
+        #[cfg(madsim)]
+        let counted = if ringfence_probes::plant!(PauseCounted) { gap } else { counted };
         reading.at += counted;
         reading.paused += gap - counted;
         // Never go backwards: concurrent callers may get the lock in a different order from the one

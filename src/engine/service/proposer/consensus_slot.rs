@@ -1,21 +1,20 @@
 //! A slot that holds the consensus node once it has started. The proposer can't get the node at
 //! construction, because the proposer must exist first: the node passes forwarded writes to it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
 use ringfence_consensus::{Consensus, Leadership};
 
 /// The slot is empty before the node starts and after it stops. Clones share one slot.
+/// The reference is weak, because the node owns the replica, whose observers hold this slot.
 #[derive(Clone, Default)]
-pub struct ConsensusSlot {
-    consensus: Arc<RwLock<Option<Arc<dyn Consensus>>>>,
-}
+pub struct ConsensusSlot(Arc<RwLock<Option<Weak<dyn Consensus>>>>);
 
 impl ConsensusSlot {
     /// Returns the consensus node, or `None` if it isn't running.
     pub fn get(&self) -> Option<Arc<dyn Consensus>> {
-        self.consensus.read().clone()
+        self.0.read().as_ref()?.upgrade()
     }
 
     /// Waits until the leadership satisfies `wanted`. Never returns if the slot is empty. Cancel
@@ -28,13 +27,17 @@ impl ConsensusSlot {
         }
     }
 
-    /// Fills the slot.
-    pub fn set(&self, consensus: Arc<dyn Consensus>) {
-        *self.consensus.write() = Some(consensus);
+    /// Resolves while the disk holds entries up. Never returns if the slot is empty.
+    pub async fn held_up(&self) {
+        let Some(node) = self.get() else { return std::future::pending().await };
+        node.held_up().await;
     }
 
-    /// Empties the slot, to break the reference cycle between the node and the service.
+    pub fn set(&self, consensus: &Arc<dyn Consensus>) {
+        *self.0.write() = Some(Arc::downgrade(consensus));
+    }
+
     pub fn clear(&self) {
-        *self.consensus.write() = None;
+        *self.0.write() = None;
     }
 }

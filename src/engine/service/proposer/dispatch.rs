@@ -41,7 +41,7 @@ pub(super) async fn submit(
     if inner.stopping.is_stopping() {
         return Err(WriteError::Stopping);
     }
-    if inner.node().is_none() {
+    if inner.consensus.get().is_none() {
         return Err(WriteError::NoLeader);
     }
     if requests.is_empty() {
@@ -85,7 +85,6 @@ pub(super) async fn run(inner: Arc<Inner>, node: Arc<dyn Consensus>, kind: Kind)
     answer_all(inner.lanes.of(kind).take_where(|_| true), &WriteError::Stopping);
 }
 
-/// A batch in flight.
 #[derive(Clone, Copy, PartialEq)]
 struct Flight {
     sent: Instant,
@@ -123,7 +122,7 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
                         flights.push(Box::pin(async move { (flight, carry(&inner, kind, &way, batch).await) }));
                         pace.sent(now);
                         unanswered.push_back(flight);
-                        in_flight += size;
+                        in_flight = in_flight + size;
                     }
                     continue;
                 }
@@ -134,7 +133,7 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
             biased;
             Some((flight, is_done)) = flights.next() => {
                 unanswered.iter().position(|other| *other == flight).and_then(|place| unanswered.remove(place));
-                in_flight -= flight.size;
+                in_flight = in_flight - flight.size;
                 match is_done {
                     true => pace.answered(flight.size.requests, flight.sent.elapsed()),
                     false => retry_at = Instant::now() + BACK_OFF,

@@ -6,7 +6,6 @@ use ringfence_core::Refusal;
 /// Older followers pass that refusal on to clients unchanged.
 const STATE_MEMORY: &str = "the state's memory";
 
-/// The reason why a write got no reply from the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// No leader could be reached in time. The write wasn't applied: retry.
@@ -18,33 +17,24 @@ pub enum WriteError {
     Unknown,
     /// The queue is full. The write wasn't applied: retry after this time.
     #[error("too many writes are queued; nothing was done")]
-    Overloaded {
-        /// The time after which to retry, in milliseconds.
-        retry_after_ms: u64,
-    },
+    Overloaded { retry_after_ms: u64 },
     /// The state has reached its memory limit. The write wasn't applied, and a retry fails until
     /// keys are deleted.
     #[error("the state is full: {actual} bytes of at most {limit}; nothing was done")]
-    StateFull {
-        /// The state's size limit, in bytes.
-        limit: u64,
-        /// The state's current size, in bytes.
-        actual: u64,
-    },
+    StateFull { limit: u64, actual: u64 },
     /// This member is stopping. The write wasn't applied: ask another member.
     #[error("this member is stopping; nothing was done")]
     Stopping,
 }
 
 impl WriteError {
-    /// Converts a `StateFull` error into a refusal, so that the leader can send it to a follower as
-    /// one of an entry's replies.
-    pub(super) fn as_refusal(&self) -> Option<Refusal> {
-        let Self::StateFull { limit, actual } = *self else { return None };
-        Some(Refusal::LimitExceeded { what: STATE_MEMORY.to_owned(), limit, actual })
+    /// The refusal that stands for `StateFull`, so that the leader can send it to a follower as one
+    /// of an entry's replies.
+    pub(super) fn full_refusal(limit: u64, actual: u64) -> Refusal {
+        Refusal::LimitExceeded { what: STATE_MEMORY.to_owned(), limit, actual }
     }
 
-    /// Recognizes the refusal that [`Self::as_refusal`] makes, and converts it back.
+    /// Recognizes the refusal that [`Self::full_refusal`] makes, and converts it back.
     pub(crate) fn of_refusal(refusal: &Refusal) -> Option<Self> {
         match refusal {
             Refusal::LimitExceeded { what, limit, actual } if what == STATE_MEMORY => {

@@ -2,11 +2,11 @@
 
 use std::{
     fmt::Display,
-    ops::{Add, AddAssign, Sub, SubAssign},
+    ops::{Add, Sub},
     time::Duration,
 };
 
-use ringfence_core::{Command, Op, Refusal, Reply, Request, Span, Txn, access::AccessChange};
+use ringfence_core::{Command, Compare, Op, Refusal, Reply, Request, Span, Target, Txn, access::AccessChange};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{errors::WriteError, interest::Interest, pauses::Pauses};
@@ -26,21 +26,17 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// The anonymous user.
     pub const ANONYMOUS: Self = Self::Principal(String::new());
 }
 
 /// The size of queued writes, or a limit on that size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// The number of requests.
     pub requests: usize,
-    /// The requests' size in bytes.
     pub bytes: usize,
 }
 
 impl Size {
-    /// Whether both counts are within `most`.
     pub fn is_within(self, most: Self) -> bool {
         self.requests <= most.requests && self.bytes <= most.bytes
     }
@@ -68,26 +64,12 @@ impl Sub for Size {
     }
 }
 
-impl AddAssign for Size {
-    fn add_assign(&mut self, other: Self) {
-        *self = *self + other;
-    }
-}
-
-impl SubAssign for Size {
-    fn sub_assign(&mut self, other: Self) {
-        *self = *self - other;
-    }
-}
-
 /// A group's answer: one reply for each request.
 pub type Replies = Vec<Result<Reply, Refusal>>;
 
 /// The requests of one call.
 pub struct Group {
-    /// The requests, in order.
     pub requests: Vec<Request>,
-    /// The requests' approximate size in bytes.
     pub bytes: usize,
     /// The sender, which determines the sub-queue that the group waits in.
     pub origin: Origin,
@@ -102,7 +84,6 @@ pub struct Group {
     pub interest: Interest,
     /// One span for each trace that the group belongs to.
     pub spans: Vec<TraceSpan>,
-    /// Sends the answer to the caller.
     pub answer: oneshot::Sender<Result<Replies, WriteError>>,
 }
 
@@ -147,7 +128,6 @@ impl Group {
         Self { maybe_done: true, ..std::mem::replace(self, Self { repeatable: false, ..copy }) }
     }
 
-    /// The group's size.
     pub fn size(&self) -> Size {
         Size { requests: self.requests.len(), bytes: self.bytes }
     }
@@ -170,13 +150,7 @@ impl Group {
         };
         let last_alone = match &answer {
             Ok(replies) => replies.iter().any(|reply| reply.as_ref().is_err_and(forgotten)),
-            Err(
-                WriteError::NoLeader
-                | WriteError::Stopping
-                | WriteError::Overloaded { .. }
-                | WriteError::StateFull { .. },
-            ) => true,
-            Err(WriteError::Unknown) => false,
+            Err(error) => *error != WriteError::Unknown,
         };
         let answer = if self.maybe_done && last_alone { Err(WriteError::Unknown) } else { answer };
         #[cfg(madsim)]
@@ -253,33 +227,19 @@ fn access_weight(change: &AccessChange) -> usize {
 
 fn txn_weight(txn: &Txn) -> usize {
     const FIXED: usize = 32;
-    let compare: usize = txn
-        .compare
-        .iter()
-        .map(|compare| {
-            let operand = match &compare.target {
-                ringfence_core::Target::Value(value) => value.len(),
-                _ => 0,
-            };
-            FIXED + span_weight(&compare.span) + operand
-        })
-        .sum();
-    let ops: usize = txn
-        .then
-        .iter()
-        .chain(&txn.otherwise)
-        .map(|op| {
-            let size = match op {
-                Op::Put(put) => put.key.len() + put.value.len(),
-                Op::Delete(delete) => span_weight(&delete.span),
-                Op::Range(_) => 64,
-                Op::End(end) => end.key.len(),
-                Op::Txn(txn) => txn_weight(txn),
-            };
-            FIXED + size
-        })
-        .sum();
-    compare + ops
+    let compare = |compare: &Compare| {
+        let operand = if let Target::Value(value) = &compare.target { value.len() } else { 0 };
+        span_weight(&compare.span) + operand
+    };
+    let op = |op: &Op| match op {
+        Op::Put(put) => put.key.len() + put.value.len(),
+        Op::Delete(delete) => span_weight(&delete.span),
+        Op::Range(_) => 64,
+        Op::End(end) => end.key.len(),
+        Op::Txn(txn) => txn_weight(txn),
+    };
+    let ops = txn.then.iter().chain(&txn.otherwise).map(op);
+    txn.compare.iter().map(compare).chain(ops).map(|size| FIXED + size).sum()
 }
 
 fn span_weight(span: &Span) -> usize {

@@ -1,9 +1,8 @@
-//! The state that the proposer shares with its background tasks.
+//! The state that the proposer shares with its background tasks and the reader.
 
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use ringfence_consensus::Consensus;
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
@@ -15,7 +14,7 @@ use super::{
     queueing::{lanes::Lanes, quota::Quota},
 };
 
-pub(super) struct Inner {
+pub(crate) struct Inner {
     pub replica: Arc<Replica>,
     pub stopping: Stopping,
     pub consensus: ConsensusSlot,
@@ -27,22 +26,13 @@ pub(super) struct Inner {
     pub clock_started: Notify,
     pub quota: Quota,
     pub history_bytes_max: u64,
-    #[cfg(not(madsim))]
     pub slow: Arc<crate::telemetry::slow::SlowLog>,
 }
 
 impl Inner {
-    pub fn node(&self) -> Option<Arc<dyn Consensus>> {
-        self.consensus.get()
-    }
-
-    pub fn any_clock(&self) -> Option<Arc<Clock>> {
-        self.clock.read().clone()
-    }
-
     /// Returns this term's clock, if this node has started it.
     pub fn clock(&self, term: u64) -> Option<Arc<Clock>> {
-        self.any_clock().filter(|clock| clock.term() == term)
+        self.clock.read().clone().filter(|clock| clock.term() == term)
     }
 
     pub fn set_clock(&self, clock: Option<Arc<Clock>>) {

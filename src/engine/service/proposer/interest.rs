@@ -42,7 +42,6 @@ impl Interest {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
-    /// The call's timeout, if it has one.
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.timeout.map(|(_, timeout)| timeout)
     }

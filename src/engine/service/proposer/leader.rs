@@ -43,7 +43,7 @@ pub(super) async fn run(inner: Arc<Inner>, node: Arc<dyn Consensus>) {
             _ = node.leadership_changed(&seen) => {}
             () = lead(&inner, &node, seen, led == Some(seen.term)), if seen.is_me => {}
         }
-        led = inner.any_clock().map(|clock| clock.term()).or(led);
+        led = inner.clock.read().as_ref().map(|clock| clock.term()).or(led);
     }
     inner.set_clock(None);
     inner.consensus.clear();
@@ -85,7 +85,11 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
                 inner.replica.wait_applied(index).await;
                 let state_ms = inner.replica.read(&Stats).map_or(0, |stats| stats.clock_ms);
                 #[cfg(madsim)]
-                let state_ms = carried_over(inner, state_ms);
+                if inner.replica.read(&Stats).is_ok_and(|stats| stats.sessions > 0) {
+                    ringfence_probes::hit(ringfence_probes::marks::SESSIONS_TAKEN_OVER);
+                }
+                #[cfg(madsim)]
+                let state_ms = if ringfence_probes::plant!(LeaseNotCarriedOver) { 0 } else { state_ms };
                 tracing::info!(term, state_ms, "leading; the clock continues from the log's last timestamp");
                 return Arc::new(Clock::take_over(term, state_ms, Instant::now()));
             }
@@ -95,15 +99,6 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
             }
         }
     }
-}
-
-/// Planted mistake: each leader restarts the clock at 0.
-#[cfg(madsim)]
-fn carried_over(inner: &Inner, state_ms: u64) -> u64 {
-    if inner.replica.read(&Stats).is_ok_and(|stats| stats.sessions > 0) {
-        ringfence_probes::hit(ringfence_probes::marks::SESSIONS_TAKEN_OVER);
-    }
-    if ringfence_probes::plant!(LeaseNotCarriedOver) { 0 } else { state_ms }
 }
 
 /// Reads the clock regularly, to detect pauses of this process. Never returns.

@@ -19,8 +19,6 @@ mod compaction;
 mod consensus_slot;
 mod dispatch;
 mod errors;
-#[cfg(test)]
-pub(crate) mod fake;
 mod group;
 mod inner;
 mod interest;
@@ -34,11 +32,7 @@ mod renewals_tests;
 mod tests;
 pub(crate) mod withdrawals;
 
-use std::{
-    pin::pin,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use ringfence_consensus::Consensus;
@@ -63,17 +57,15 @@ use self::{
     queueing::{lanes::Lanes, quota::Quota},
     renewals::Renewals,
 };
-#[cfg(not(madsim))]
-use crate::telemetry::slow::SlowLog;
 use crate::{
     limits::state_bound::StateBound,
-    telemetry::trace::{Trace, TraceSpan},
+    telemetry::trace::{Trace, spans},
 };
 
 /// Proposes writes. Clones share their state.
 #[derive(Clone)]
 pub struct Proposer {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     renewals: Arc<Renewals>,
     /// Set by `hold_writes`. Clients' writes then wait until this signal is raised.
     opening: Arc<OnceLock<Stopping>>,
@@ -96,7 +88,6 @@ impl Proposer {
                 clock: RwLock::default(),
                 clock_started: Notify::new(),
                 history_bytes_max,
-                #[cfg(not(madsim))]
                 slow: Arc::default(),
             }),
             renewals: Arc::default(),
@@ -107,34 +98,20 @@ impl Proposer {
     /// Starts the background tasks, which run until the server stops. Call this once, inside a
     /// tokio runtime.
     pub fn start(&self, node: Arc<dyn Consensus>) {
-        self.inner.consensus.set(node.clone());
+        self.inner.consensus.set(&node);
         for kind in queueing::lanes::Kind::ALL {
             ringfence_replica::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
         }
         ringfence_replica::spawn(leader::run(self.inner.clone(), node));
         ringfence_replica::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
         let inner = self.inner.clone();
-        ringfence_replica::spawn(async move {
-            futures::future::select(pin!(inner.stopping.wait()), pin!(inner.pauses.watch())).await;
-        });
-    }
-
-    /// Whether a pause of this process ended less than `time` ago.
-    pub(crate) fn was_paused_within(&self, time: Duration) -> bool {
-        self.inner.pauses.ended_within(time)
+        ringfence_replica::spawn(async move { inner.stopping.run(inner.pauses.watch()).await });
     }
 
     /// Makes the server log writes and reads that take longer than `limit_ms`. A limit of 0 turns
     /// the logging off.
-    #[cfg(not(madsim))]
     pub fn log_slower_than_ms(&self, limit_ms: u64) {
         self.inner.slow.set_limit_ms(limit_ms);
-    }
-
-    /// Returns the slow-request log, which the reader shares.
-    #[cfg(not(madsim))]
-    pub(crate) fn slow_log(&self) -> Arc<SlowLog> {
-        self.inner.slow.clone()
     }
 
     /// Holds clients' writes back until the returned signal is raised.
@@ -148,11 +125,6 @@ impl Proposer {
         Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)
     }
 
-    /// Returns the record of writes that this member has acknowledged, which the reader shares.
-    pub(crate) fn acknowledged(&self) -> Arc<Acknowledged> {
-        self.inner.acknowledged.clone()
-    }
-
     /// Returns the consensus slot, which the reader shares.
     pub fn consensus(&self) -> ConsensusSlot {
         self.inner.consensus.clone()
@@ -163,17 +135,11 @@ impl Proposer {
     ///
     /// The call waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum.
     /// Dropping the future cancels the requests, unless they have been sent.
-    ///
-    /// # Errors
-    /// See [`WriteError`], which says whether the requests may have been applied.
     pub async fn propose(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
         submit(&self.inner, requests, Origin::ANONYMOUS, Vec::new()).await
     }
 
     /// Proposes one request through [`Proposer::propose`], and returns its reply.
-    ///
-    /// # Errors
-    /// See [`WriteError`].
     pub async fn propose_one(&self, request: Request) -> Result<Result<Reply, Refusal>, WriteError> {
         let mut replies = self.propose(vec![request]).await?;
         replies.pop().ok_or(WriteError::Unknown)
@@ -192,18 +158,8 @@ impl Proposer {
     }
 
     /// Proposes requests like [`Proposer::propose`], but fails instead of forwarding them if this
-    /// node isn't the leader.
-    pub(crate) async fn propose_here(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
-        self.propose_forwarded(requests, &[]).await
-    }
-
-    /// Proposes requests that another member has forwarded, and records spans in their `traces`.
-    /// Fails if this node isn't the leader.
-    pub(crate) async fn propose_forwarded(
-        &self,
-        requests: Vec<Request>,
-        traces: &[String],
-    ) -> Result<Replies, WriteError> {
+    /// node isn't the leader. Records spans in the `traces` that a follower has forwarded.
+    pub(crate) async fn propose_here(&self, requests: Vec<Request>, traces: &[String]) -> Result<Replies, WriteError> {
         let spans = spans(traces.iter().filter_map(|trace| Trace::of_header(trace)));
         submit(&self.inner, requests, Origin::Members, spans).await
     }
@@ -221,9 +177,4 @@ impl Proposer {
         }
         self.renewals.renew(ids, rules).await
     }
-}
-
-/// Starts a write span in each of these traces.
-fn spans(traces: impl IntoIterator<Item = Trace>) -> Vec<TraceSpan> {
-    traces.into_iter().filter_map(|trace| trace.span(std::time::Instant::now())).collect()
 }

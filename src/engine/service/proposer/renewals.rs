@@ -75,16 +75,6 @@ impl Renewals {
         self.arrived.notify_one();
         receiver.await.unwrap_or(Err(WriteError::Stopping))
     }
-
-    fn take(&self) -> Vec<Renewal> {
-        let mut waiting = self.waiting.lock();
-        waiting.ids = 0;
-        std::mem::take(&mut waiting.pending)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.waiting.lock().pending.is_empty()
-    }
 }
 
 /// Sends the queued renewals in batches, until the server stops.
@@ -97,10 +87,10 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             () = inner.stopping.wait() => break,
             () = renewals.arrived.notified() => {}
         }
-        if renewals.is_empty() {
+        if renewals.waiting.lock().pending.is_empty() {
             continue;
         }
-        let Waits { least, most } = Waits::now(&inner);
+        let (least, most) = waits(&inner);
         let others = async {
             if left.is_some_and(|left| left.elapsed() < least) {
                 sleep(least).await;
@@ -118,7 +108,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             break;
         };
         left = Some(Instant::now());
-        let pending = renewals.take();
+        let pending = std::mem::take(&mut *renewals.waiting.lock()).pending;
         let inner = inner.clone();
         ringfence_replica::spawn(async move {
             renew(&inner, pending).await;
@@ -126,25 +116,17 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         });
     }
     // Dropping the queued renewals closes their channels, which gives their callers an error.
-    drop(renewals.take());
+    *renewals.waiting.lock() = Waiting::default();
 }
 
-/// How long to delay a batch of renewals that closely follows the previous batch.
-struct Waits {
-    /// The shortest wait, which lets more renewals join the batch.
-    least: Duration,
-    /// The longest total wait. `docs/guarantees.md` calls this the renewal window, and includes it
-    /// in the bound on a lease's length.
-    most: Duration,
-}
-
-impl Waits {
-    fn now(inner: &Inner) -> Self {
-        let StatsAnswer { ttl_min_ms, sessions, .. } = inner.replica.read(&Stats).unwrap_or_default();
-        let most_ms = (ttl_min_ms.unwrap_or(limits::TTL_MS_MIN) / 10).clamp(WINDOW_MS_MIN, WINDOW_MS_MAX);
-        let least_ms = most_ms * sessions.min(SESSIONS_MANY) / SESSIONS_MANY;
-        Self { least: Duration::from_millis(least_ms), most: Duration::from_millis(most_ms) }
-    }
+/// How long to delay a batch that closely follows the previous one. The shortest wait lets more
+/// renewals join. The longest is the renewal window of `docs/guarantees.md`, which is part of the
+/// bound on a lease's length.
+fn waits(inner: &Inner) -> (Duration, Duration) {
+    let StatsAnswer { ttl_min_ms, sessions, .. } = inner.replica.read(&Stats).unwrap_or_default();
+    let most_ms = (ttl_min_ms.unwrap_or(limits::TTL_MS_MIN) / 10).clamp(WINDOW_MS_MIN, WINDOW_MS_MAX);
+    let least_ms = most_ms * sessions.min(SESSIONS_MANY) / SESSIONS_MANY;
+    (Duration::from_millis(least_ms), Duration::from_millis(most_ms))
 }
 
 /// Proposes these renewals, and answers each caller.
@@ -161,38 +143,22 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
         .chunks(IDS_PER_REQUEST_MAX)
         .map(|ids| Request { by: by.clone(), ..Command::RenewSessions { ids: ids.to_vec() }.into() })
         .collect();
+    // A caller whose sessions aren't all in `ttls` gets `failure`.
+    let (mut ttls, mut failure) = (HashMap::with_capacity(ids.len()), Err(WriteError::Unknown));
     match submit(inner, requests, Origin::ANONYMOUS, Vec::new()).await {
         Ok(replies) => {
-            let changed =
-                replies.iter().find_map(|reply| reply.as_ref().err().filter(|refusal| by_rules(refusal)).cloned());
-            let ttls = collect(&ids, replies);
-            for Renewal { ids, answer, .. } in pending {
-                let renewed: Option<Renewed> = ids.iter().map(|id| ttls.get(id).copied()).collect();
-                let _ = answer.send(match (renewed, &changed) {
-                    (Some(renewed), _) => Ok(Ok(renewed)),
-                    (None, Some(changed)) => Ok(Err(changed.clone())),
-                    (None, None) => Err(WriteError::Unknown),
-                });
+            for (ids, reply) in ids.chunks(IDS_PER_REQUEST_MAX).zip(replies) {
+                match reply {
+                    Ok(Reply::SessionsRenewed(renewed)) => ttls.extend(ids.iter().copied().zip(renewed)),
+                    Err(changed @ Refusal::RulesChanged { .. }) if failure.is_err() => failure = Ok(Err(changed)),
+                    _ => {}
+                }
             }
         }
-        Err(error) => {
-            for Renewal { answer, .. } in pending {
-                let _ = answer.send(Err(error.clone()));
-            }
-        }
+        Err(error) => return pending.into_iter().for_each(|renewal| drop(renewal.answer.send(Err(error.clone())))),
     }
-}
-
-fn by_rules(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::RulesChanged { .. })
-}
-
-fn collect(ids: &[SessionId], replies: super::Replies) -> HashMap<SessionId, Option<u64>> {
-    let mut ttls = HashMap::with_capacity(ids.len());
-    for (ids, reply) in ids.chunks(IDS_PER_REQUEST_MAX).zip(replies) {
-        if let Ok(Reply::SessionsRenewed(renewed)) = reply {
-            ttls.extend(ids.iter().copied().zip(renewed));
-        }
+    for Renewal { ids, answer, .. } in pending {
+        let renewed: Option<Renewed> = ids.iter().map(|id| ttls.get(id).copied()).collect();
+        let _ = answer.send(renewed.map_or_else(|| failure.clone(), |renewed| Ok(Ok(renewed))));
     }
-    ttls
 }

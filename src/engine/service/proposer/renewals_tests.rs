@@ -3,19 +3,15 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ringfence_core::{Command, Entry, OpenSession, SessionId};
-use tokio::{
-    task::yield_now,
-    time::{Instant, sleep},
-};
+use ringfence_core::{Command, Entry, SessionId};
+use tokio::time::{Instant, sleep};
 
-use super::fake::{FakeCluster, ME, fake_cluster};
+use crate::fake::*;
 
 /// Returns a leader with this many sessions, which accepts `permits` proposals.
 fn with_sessions(sessions: u64, permits: usize) -> FakeCluster {
     let cluster = fake_cluster(ME, permits);
-    let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 60_000, "")).into();
-    cluster.fake.apply(&Entry { requests: (1..=sessions).map(open).collect(), ..Entry::default() });
+    cluster.apply((1..=sessions).map(|id| open(id, 60_000)));
     cluster
 }
 
@@ -32,16 +28,10 @@ fn renewed(cluster: &FakeCluster) -> Vec<Vec<u64>> {
     entries.iter().map(ids).filter(|ids| !ids.is_empty()).collect()
 }
 
-async fn settle() {
-    for _ in 0..100 {
-        yield_now().await;
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_lone_renewal_is_sent_at_once() {
     for sessions in [1, 10_000] {
-        let cluster = with_sessions(sessions, 1 << 20);
+        let cluster = with_sessions(sessions, PLENTY);
         for _ in 0..3 {
             let asked = Instant::now();
             assert_eq!(cluster.proposer.renew(vec![SessionId(1)], 0).await, Ok(Ok(vec![Some(60_000)])));
@@ -54,24 +44,20 @@ async fn a_lone_renewal_is_sent_at_once() {
 #[tokio::test(start_paused = true)]
 async fn renewals_that_arrive_while_one_is_in_flight_share_the_next_entry() {
     let cluster = with_sessions(20, 0);
-    let renew = |id| {
+    let mut asked = Vec::new();
+    for id in 1..=20 {
         let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.renew(vec![SessionId(id)], 0).await })
-    };
-    let mut asked = vec![renew(1)];
-    settle().await;
-    for id in 2..=20 {
-        asked.push(renew(id));
+        asked.push(tokio::spawn(async move { proposer.renew(vec![SessionId(id)], 0).await }));
         settle().await;
     }
-    cluster.fake.proposal_permits.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(PLENTY);
     assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
     assert_eq!(renewed(&cluster), [vec![1], (2..=20).collect()]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn ten_thousand_sessions_make_two_entries_a_second() {
-    let cluster = with_sessions(10_000, 1 << 20);
+    let cluster = with_sessions(10_000, PLENTY);
     let mut asked = Vec::new();
     for id in 1..=10_000 {
         let proposer = cluster.proposer.clone();

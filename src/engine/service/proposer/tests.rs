@@ -2,38 +2,48 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use ringfence_consensus::{ForwardError, Leadership, ProposeError};
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, Refusal, Reply, Request, RequestId, SessionId, Txn,
+    Claim, Command, Entry, Refusal, Reply, Request, RequestId, SessionId,
     query::{Session, Stats},
 };
 use ringfence_replica::Replica;
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, yield_now},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     Replies, WriteError,
     dispatch::WINDOW,
-    fake::{CUT_OFF, FakeCluster, HISTORY_BYTES_MAX, ME, NOBODY, OTHER, fake_cluster},
-    group::{self, Origin},
+    group::{Group, Origin},
     queueing::{
         lanes::{Kind, Lanes},
-        queue,
+        queue::ENTRY_REQUESTS_MAX,
     },
 };
-use crate::reader::ReadError;
+use crate::{fake::*, reader::ReadError};
 
-fn put(key: &str) -> Request {
-    let put = Put::new(Bytes::copy_from_slice(key.as_bytes()), "value");
-    Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }).into()
+/// The first write of session 7.
+fn numbered(key: &str) -> Request {
+    Request { id: Some(RequestId { session: SessionId(7), sequence: 1 }), ..put(key).into() }
 }
 
-fn open(id: u64) -> Request {
-    Command::OpenSession(OpenSession::new(SessionId(id), 10_000, "")).into()
+/// Returns a leader that has applied a numbered write, and lost its answer.
+async fn applied_unanswered() -> (FakeCluster, JoinHandle<Result<Result<Reply, Refusal>, WriteError>>) {
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.done(open(7, 10_000)).await;
+    cluster.fake.lose_answer(true);
+    let waiting = cluster.spawn(numbered("a"));
+    let wait = async {
+        while cluster.fake.replica.revision() == 0 {
+            yield_now().await;
+        }
+    };
+    timeout(PATIENCE, wait).await.expect("the write is applied");
+    (cluster, waiting)
 }
 
 /// The revision that a put made.
@@ -44,26 +54,14 @@ fn revision(reply: &Result<Reply, Refusal>) -> u64 {
     }
 }
 
-async fn settle() {
-    for _ in 0..100 {
-        yield_now().await;
-    }
-}
-
 #[tokio::test]
 async fn each_caller_gets_its_own_replies() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    let asked = (0..100u64).map(|i| {
-        let proposer = cluster.proposer.clone();
-        async move {
-            let requests = (0..=i % 3).map(|j| put(&format!("{i}/{j}"))).collect();
-            let replies = proposer.propose(requests).await.unwrap();
-            (i, replies)
-        }
-    });
+    let cluster = fake_cluster(ME, PLENTY);
+    let requests = |i| (0..=i % 3).map(|j| put(&format!("{i}/{j}")).into()).collect();
+    let answers = join_all((0..100).map(|i| cluster.proposer.propose(requests(i)))).await;
     let mut revisions = Vec::new();
-    for (i, replies) in join_all(asked).await {
-        assert_eq!(replies.len() as u64, i % 3 + 1);
+    for (i, replies) in answers.into_iter().map(Result::unwrap).enumerate() {
+        assert_eq!(replies.len(), i % 3 + 1);
         revisions.extend(replies.iter().map(revision));
     }
     revisions.sort_unstable();
@@ -73,13 +71,9 @@ async fn each_caller_gets_its_own_replies() {
 #[tokio::test]
 async fn writes_that_arrive_together_share_a_batch() {
     let cluster = fake_cluster(ME, 0);
-    let asked = (0..100).map(|i| {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.propose_one(put(&format!("{i}"))).await })
-    });
-    let asked: Vec<_> = asked.collect();
+    let asked: Vec<_> = (0..100).map(|i| cluster.spawn(put(&format!("{i}")))).collect();
     settle().await;
-    cluster.fake.proposal_permits.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(PLENTY);
     for asked in asked {
         asked.await.unwrap().unwrap().unwrap();
     }
@@ -95,10 +89,10 @@ async fn writes_and_reads_do_not_wait_for_earlier_answers() {
         cluster.fake.mute.lock().push(2);
         let mut writes = Vec::new();
         for _ in 0..8 {
-            let (proposer, reader) = (cluster.proposer.clone(), cluster.reader.clone());
-            writes.push(tokio::spawn(async move { proposer.propose_one(put("a")).await }));
+            let reader = cluster.reader.clone();
+            writes.push(cluster.spawn(put("a")));
             tokio::spawn(async move { reader.linearizable().await });
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            sleep(Duration::from_millis(2)).await;
         }
         if leadership.is_me {
             cluster.fake.proposal_permits.add_permits(8);
@@ -116,45 +110,41 @@ async fn writes_and_reads_do_not_wait_for_earlier_answers() {
 async fn an_entry_is_bounded_in_requests_and_in_bytes() {
     let lanes = Lanes::default();
     let queue = lanes.of(Kind::Data);
-    let waiting = queue::ENTRY_REQUESTS_MAX + 100;
+    let waiting = ENTRY_REQUESTS_MAX + 100;
     for i in 0..waiting {
-        let (answer, _) = tokio::sync::oneshot::channel();
-        let group = group::Group::new(vec![put(&format!("{i}"))], Origin::ANONYMOUS, super::PATIENCE, answer);
+        let group = Group::new(vec![put(&format!("{i}")).into()], Origin::ANONYMOUS, PATIENCE, oneshot::channel().0);
         assert!(queue.push(group).is_empty());
     }
-    assert_eq!(queue.gather().len(), queue::ENTRY_REQUESTS_MAX);
+    assert_eq!(queue.gather().len(), ENTRY_REQUESTS_MAX);
     let rest = queue.gather();
-    assert_eq!(rest.len(), waiting - queue::ENTRY_REQUESTS_MAX);
+    assert_eq!(rest.len(), waiting - ENTRY_REQUESTS_MAX);
     queue.put_back(rest);
-    assert_eq!(queue.take_where(|_| true).len(), waiting - queue::ENTRY_REQUESTS_MAX);
+    assert_eq!(queue.take_where(|_| true).len(), waiting - ENTRY_REQUESTS_MAX);
     assert!(queue.is_empty());
 }
 
 #[tokio::test]
 async fn a_write_that_was_certainly_not_applied_is_retried() {
-    let cluster = fake_cluster(ME, 1 << 20);
+    let cluster = fake_cluster(ME, PLENTY);
     cluster.fake.failures.lock().push_back((ProposeError::NotLeader { leader: None }, false));
-    let reply = cluster.proposer.propose_one(put("a")).await.unwrap();
+    let reply = cluster.propose(put("a")).await.unwrap();
     assert_eq!(revision(&reply), 1);
     assert_eq!(cluster.fake.batches(), [1]);
 }
 
 #[tokio::test]
 async fn a_write_that_may_have_been_applied_is_not_retried() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.fake.lose_answer(true);
+    assert_eq!(cluster.propose(put("a")).await, Err(WriteError::Unknown));
     settle().await;
     assert_eq!(cluster.fake.batches(), [1]);
 }
 
 #[tokio::test]
 async fn an_idempotent_write_is_retried_after_an_unknown_outcome() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    let id = Some(RequestId { session: SessionId(7), sequence: 1 });
-    let reply = cluster.proposer.propose_one(Request { id, ..put("a") }).await.unwrap();
+    let (cluster, waiting) = applied_unanswered().await;
+    let reply = waiting.await.unwrap().unwrap();
     assert_eq!(revision(&reply), 1, "the retry gets the first answer");
     assert_eq!(cluster.fake.replica.revision(), 1);
     assert_eq!(cluster.fake.batches(), [1, 1, 1]);
@@ -162,19 +152,7 @@ async fn an_idempotent_write_is_retried_after_an_unknown_outcome() {
 
 #[tokio::test]
 async fn a_possibly_applied_write_is_never_reported_as_not_applied() {
-    // The first attempt is applied with an unknown outcome; then the server stops.
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    let id = Some(RequestId { session: SessionId(7), sequence: 1 });
-    let proposer = cluster.proposer.clone();
-    let waiting = tokio::spawn(async move { proposer.propose_one(Request { id, ..put("a") }).await });
-    let wait = async {
-        while cluster.fake.replica.revision() == 0 {
-            yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the write is applied");
+    let (cluster, waiting) = applied_unanswered().await;
     cluster.fake.lead(NOBODY);
     cluster.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
@@ -182,93 +160,71 @@ async fn a_possibly_applied_write_is_never_reported_as_not_applied() {
     // for a leader.
     for (maybe_done, expected) in [(false, WriteError::NoLeader), (true, WriteError::Unknown)] {
         let (answer, receiver) = oneshot::channel();
-        let group = group::Group::new(vec![put("a")], Origin::ANONYMOUS, Duration::ZERO, answer);
-        group::Group { maybe_done, ..group }.answer(Err(WriteError::NoLeader));
+        let group = Group::new(vec![put("a").into()], Origin::ANONYMOUS, Duration::ZERO, answer);
+        Group { maybe_done, ..group }.answer(Err(WriteError::NoLeader));
         assert_eq!(receiver.await.unwrap(), Err(expected));
     }
 }
 
 #[tokio::test]
 async fn a_retry_refused_for_an_ended_session_is_reported_as_unknown() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    let id = Some(RequestId { session: SessionId(7), sequence: 1 });
-    let write = Request { id, ..put("a") };
-    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    let proposer = cluster.proposer.clone();
-    let waiting = tokio::spawn(async move { proposer.propose_one(write).await });
-    let wait = async {
-        while cluster.fake.replica.revision() == 0 {
-            yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the write is applied");
-    let close = Command::CloseSession { id: SessionId(7) };
-    cluster.fake.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
+    let (cluster, waiting) = applied_unanswered().await;
+    cluster.apply([close(7)]);
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
 }
 
 #[tokio::test]
 async fn a_follower_forwards_and_a_leader_does_not() {
-    let cluster = fake_cluster(OTHER, 1 << 20);
+    let cluster = fake_cluster(OTHER, PLENTY);
     cluster.fake.forward_failures.lock().push_back(ForwardError::Unreachable(String::new()));
-    let reply = cluster.proposer.propose_one(put("a")).await.unwrap();
+    let reply = cluster.propose(put("a")).await.unwrap();
     assert_eq!(revision(&reply), 1);
     assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1), (2, 1)]);
     cluster.fake.forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
-    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
+    assert_eq!(cluster.propose(put("a")).await, Err(WriteError::Unknown));
     // A forwarded write isn't forwarded again.
-    assert_eq!(cluster.proposer.propose_here(vec![put("a")]).await, Err(WriteError::NoLeader));
+    assert_eq!(cluster.proposer.propose_here(vec![put("a").into()], &[]).await, Err(WriteError::NoLeader));
     cluster.fake.lead(ME);
-    assert_eq!(revision(&cluster.proposer.propose_here(vec![put("a")]).await.unwrap()[0]), 2);
+    assert_eq!(revision(&cluster.proposer.propose_here(vec![put("a").into()], &[]).await.unwrap()[0]), 2);
     assert_eq!(cluster.fake.forwarded.lock().len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
-    let cluster = fake_cluster(OTHER, 1 << 20);
+    let cluster = fake_cluster(OTHER, PLENTY);
     cluster.fake.mute.lock().push(2);
-    let write = |key: &'static str| {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.propose_one(put(key)).await })
-    };
-    let stuck = write("a");
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let behind = write("b");
+    let stuck = cluster.spawn(put("a"));
+    sleep(Duration::from_millis(100)).await;
+    let behind = cluster.spawn(put("b"));
     settle().await;
     assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1)], "a silent leader gets no further writes");
     cluster.fake.lead(Leadership { term: 2, leader: Some(3), ..NOBODY });
     assert_eq!(revision(&behind.await.unwrap().unwrap()), 1);
     assert!(!stuck.is_finished());
     // The lane continues to work.
-    assert_eq!(revision(&cluster.proposer.propose_one(put("c")).await.unwrap()), 2);
+    assert_eq!(revision(&cluster.propose(put("c")).await.unwrap()), 2);
     assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1), (3, 1), (3, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_idempotent_writes_at_a_frozen_leader_go_to_the_next_one() {
-    let cluster = fake_cluster(OTHER, 1 << 20);
+    let cluster = fake_cluster(OTHER, PLENTY);
     cluster.fake.mute.lock().push(2);
-    let numbered = Request { id: Some(RequestId { session: SessionId(7), sequence: 1 }), ..put("numbered") };
-    let [plain, numbered] = [put("plain"), numbered].map(|request| {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.propose(vec![request]).await })
-    });
+    let (plain, numbered) = (cluster.spawn(put("plain")), cluster.spawn(numbered("numbered")));
     settle().await;
-    cluster.fake.apply(&Entry { requests: vec![open(7)], ..Entry::default() });
+    cluster.apply([open(7, 10_000)]);
     cluster.fake.lead(Leadership { term: 2, leader: Some(3), ..OTHER });
-    let replies = tokio::time::timeout(Duration::from_secs(1), numbered).await.unwrap().unwrap().unwrap();
-    assert!(revision(&replies[0]) > 0 && !plain.is_finished());
+    let reply = timeout(Duration::from_secs(1), numbered).await.unwrap().unwrap().unwrap();
+    assert!(revision(&reply) > 0 && !plain.is_finished());
     assert_eq!(*cluster.fake.forwarded.lock(), [(2, 2), (3, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_a_leader_and_gives_up_without_one() {
-    let cluster = fake_cluster(NOBODY, 1 << 20);
-    let given_up = cluster.proposer.propose(vec![put("a")]).await;
+    let cluster = fake_cluster(NOBODY, PLENTY);
+    let given_up = cluster.proposer.propose(vec![put("a").into()]).await;
     assert_eq!(given_up, Err(WriteError::NoLeader));
-    let proposer = cluster.proposer.clone();
-    let waiting = tokio::spawn(async move { proposer.propose_one(put("a")).await });
+    let waiting = cluster.spawn(put("a"));
     settle().await;
     cluster.fake.lead(ME);
     assert_eq!(revision(&waiting.await.unwrap().unwrap()), 1);
@@ -276,35 +232,35 @@ async fn a_write_waits_for_a_leader_and_gives_up_without_one() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_leader_compacts_history_to_its_size_limit() {
-    let cluster = fake_cluster(ME, 1 << 20);
+    let cluster = fake_cluster(ME, PLENTY);
     let history = || cluster.fake.replica.read(&Stats).unwrap();
     let write = async || {
         while history().history_bytes <= 3 * HISTORY_BYTES_MAX {
-            cluster.proposer.propose((0..100).map(|_| put("a")).collect()).await.unwrap();
+            cluster.proposer.propose((0..100).map(|_| put("a").into()).collect()).await.unwrap();
         }
     };
     write().await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(1)).await;
     let (bytes, compacted) = (history().history_bytes, history().compacted);
     assert!(bytes <= HISTORY_BYTES_MAX && bytes > HISTORY_BYTES_MAX - 1000 && compacted > 0, "{bytes} {compacted}");
 
     cluster.fake.lead(OTHER);
     settle().await;
     write().await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(1)).await;
     assert_eq!(history().compacted, compacted);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_was_cut_off_fails_requests_at_once() {
-    let cluster = fake_cluster(ME, 1 << 20);
+    let cluster = fake_cluster(ME, PLENTY);
     cluster.fake.lead(CUT_OFF);
-    let begun = tokio::time::Instant::now();
-    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::NoLeader));
+    let begun = Instant::now();
+    assert_eq!(cluster.propose(put("a")).await, Err(WriteError::NoLeader));
     assert_eq!(cluster.reader.linearizable().await, Err(ReadError::NoLeader));
     assert_eq!(begun.elapsed(), Duration::ZERO);
     cluster.fake.lead(ME);
-    assert_eq!(revision(&cluster.proposer.propose_one(put("a")).await.unwrap()), 1);
+    assert_eq!(revision(&cluster.propose(put("a")).await.unwrap()), 1);
 }
 
 /// Writes keys until the queue is full, and returns the waiting calls.
@@ -312,7 +268,7 @@ async fn flood(cluster: &FakeCluster) -> Vec<JoinHandle<Result<Replies, WriteErr
     let mut waiting = Vec::new();
     loop {
         let proposer = cluster.proposer.clone();
-        let group = vec![put("a"); queue::ENTRY_REQUESTS_MAX];
+        let group = vec![put("a").into(); ENTRY_REQUESTS_MAX];
         let asked = tokio::spawn(async move { proposer.propose(group).await });
         settle().await;
         if asked.is_finished() {
@@ -328,37 +284,25 @@ async fn flood(cluster: &FakeCluster) -> Vec<JoinHandle<Result<Replies, WriteErr
 async fn a_full_queue_refuses_at_once_and_a_stop_answers_all_queued_writes() {
     let cluster = fake_cluster(NOBODY, 0);
     let waiting = flood(&cluster).await;
-    assert_eq!(waiting.len() * queue::ENTRY_REQUESTS_MAX, Kind::Data.budget().requests);
+    assert_eq!(waiting.len() * ENTRY_REQUESTS_MAX, Kind::Data.budget().requests);
     cluster.stopping.stop();
     for waiting in waiting {
         assert_eq!(waiting.await.unwrap(), Err(WriteError::Stopping));
     }
-    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Stopping));
+    assert_eq!(cluster.propose(put("a")).await, Err(WriteError::Stopping));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    cluster.fake.proposal_permits.forget_permits(1 << 20);
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.done(open(7, 10_000)).await;
+    cluster.fake.proposal_permits.forget_permits(PLENTY);
     let flooded = flood(&cluster).await;
-    let claim = Claim {
-        name: Bytes::from_static(b"lock"),
-        session: SessionId(7),
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: Bytes::new(),
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    };
-    let asked = [Command::RenewSessions { ids: vec![SessionId(7)] }, Command::Claim(claim)].map(|command| {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.propose_one(command.into()).await })
-    });
+    let (renewal, claim) = (Command::RenewSessions { ids: vec![SessionId(7)] }, Claim::new("lock", SessionId(7)));
+    let asked = [cluster.spawn(renewal), cluster.spawn(Command::Claim(claim))];
     settle().await;
     // The renewal and the claim wait only for the data entries that were already in flight.
-    let in_flight = WINDOW.requests / queue::ENTRY_REQUESTS_MAX;
+    let in_flight = WINDOW.requests / ENTRY_REQUESTS_MAX;
     cluster.fake.proposal_permits.add_permits(in_flight + asked.len());
     for asked in asked {
         assert!(asked.await.unwrap().unwrap().is_ok());
@@ -369,16 +313,15 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
 #[test]
 fn a_group_waits_in_the_lane_of_its_least_urgent_request() {
     let renewal = Request::from(Command::RenewSessions { ids: vec![SessionId(1)] });
-    let close = Request::from(Command::CloseSession { id: SessionId(1) });
-    assert_eq!(Kind::of(&[renewal.clone(), close], &Replica::new()), Kind::Lease);
-    assert_eq!(Kind::of(&[renewal, put("a")], &Replica::new()), Kind::Data);
+    assert_eq!(Kind::of(&[renewal.clone(), close(1).into()], &Replica::new()), Kind::Lease);
+    assert_eq!(Kind::of(&[renewal, put("a").into()], &Replica::new()), Kind::Data);
 }
 
 #[tokio::test]
 async fn concurrent_renewals_share_one_request() {
-    let cluster = fake_cluster(ME, 1 << 20);
+    let cluster = fake_cluster(ME, PLENTY);
     for id in [3, 5] {
-        cluster.proposer.propose_one(open(id)).await.unwrap().unwrap();
+        cluster.done(open(id, 10_000)).await;
     }
     let renewed = join_all([
         cluster.proposer.renew(vec![SessionId(5), SessionId(4)], 0),
@@ -395,9 +338,8 @@ async fn concurrent_renewals_share_one_request() {
 
 #[tokio::test]
 async fn time_passes_in_the_state_while_nothing_is_written() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    let session = Command::OpenSession(OpenSession::new(SessionId(9), 500, ""));
-    cluster.proposer.propose_one(session.into()).await.unwrap().unwrap();
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.done(open(9, 500)).await;
     let opened = cluster.fake.replica.read(&Stats).unwrap().clock_ms;
     let mut index = cluster.fake.replica.applied();
     let wait = async {
@@ -406,16 +348,16 @@ async fn time_passes_in_the_state_while_nothing_is_written() {
             cluster.fake.replica.wait_applied(index).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the session expires");
+    timeout(PATIENCE, wait).await.expect("the session expires");
     assert!(cluster.fake.replica.read(&Stats).unwrap().clock_ms >= opened + 500, "it never expires before its time");
 }
 
 #[tokio::test]
 async fn a_new_leader_continues_from_the_clock_in_the_log() {
-    let cluster = fake_cluster(NOBODY, 1 << 20);
+    let cluster = fake_cluster(NOBODY, PLENTY);
     cluster.fake.apply(&Entry { clock_ms: 123_456, ..Entry::default() });
     cluster.fake.lead(ME);
-    cluster.proposer.propose_one(put("a")).await.unwrap().unwrap();
+    cluster.done(put("a")).await;
     let stamp = cluster.fake.entries.lock().last().unwrap().clock_ms;
     assert!(stamp >= 123_456, "{stamp}");
 }
@@ -423,17 +365,16 @@ async fn a_new_leader_continues_from_the_clock_in_the_log() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_regains_its_quorum_continues_from_its_earlier_stamps() {
     let cluster = fake_cluster(ME, 0);
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let proposer = cluster.proposer.clone();
-    let unanswered = tokio::spawn(async move { proposer.propose_one(put("a")).await });
+    sleep(Duration::from_secs(5)).await;
+    let unanswered = cluster.spawn(put("a"));
     settle().await;
     cluster.fake.lead(CUT_OFF);
     settle().await;
     cluster.fake.lead(ME);
     settle().await;
-    cluster.fake.proposal_permits.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(PLENTY);
     unanswered.await.unwrap().unwrap().unwrap();
-    cluster.proposer.propose_one(put("b")).await.unwrap().unwrap();
+    cluster.done(put("b")).await;
     let entries = cluster.fake.entries.lock();
     let stamps: Vec<u64> =
         entries.iter().filter(|entry| !entry.requests.is_empty()).map(|entry| entry.clock_ms).collect();
@@ -442,8 +383,8 @@ async fn a_leader_that_regains_its_quorum_continues_from_its_earlier_stamps() {
 
 #[tokio::test]
 async fn concurrent_reads_share_a_round() {
-    let cluster = fake_cluster(ME, 1 << 20);
-    cluster.proposer.propose_one(put("a")).await.unwrap().unwrap();
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.done(put("a")).await;
     let before = *cluster.fake.read_rounds.lock();
     let reads = join_all((0..100).map(|_| cluster.reader.linearizable())).await;
     assert!(reads.iter().all(Result::is_ok));
@@ -453,7 +394,7 @@ async fn concurrent_reads_share_a_round() {
 
 #[tokio::test]
 async fn a_forwarded_read_fails_on_a_follower_and_reads_fail_when_the_server_stops() {
-    let cluster = fake_cluster(OTHER, 1 << 20);
+    let cluster = fake_cluster(OTHER, PLENTY);
     assert_eq!(cluster.reader.index_here().await, Err(ReadError::NoLeader));
     assert_eq!(cluster.reader.linearizable().await, Ok(()));
     let reader = cluster.reader.clone();

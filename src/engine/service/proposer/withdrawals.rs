@@ -15,7 +15,6 @@ use std::time::Duration;
 use ringfence_core::{
     ATTEMPT_DRAWN, CallClaims, Claim, Command, Reply, Request, Which, calls::Call, levels::LEVEL_CALLS,
 };
-use ringfence_replica::Stopping;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -33,7 +32,6 @@ pub type Claiming = JoinHandle<Result<Replies, ServiceError>>;
 /// How long a withdrawal is retried. This is longer than any Raft election. If the withdrawal still
 /// fails, the claim stays until its session ends.
 const TRY: Duration = Duration::from_secs(60);
-/// Pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The claims of one wait, which are withdrawn in one log entry.
@@ -51,38 +49,34 @@ pub struct Withdrawal {
     pub done: Option<oneshot::Sender<()>>,
 }
 
-/// The queue of withdrawals. Clones share it.
+/// The queue of withdrawals.
 ///
 /// Withdrawals come from destructors, which must not spawn tasks while the runtime shuts down. So
 /// each withdrawal goes through a channel to a background task, which spawns a task to carry it
 /// out.
-#[derive(Clone)]
-pub struct Withdrawals {
-    sender: mpsc::UnboundedSender<Withdrawal>,
-}
+pub struct Withdrawals(mpsc::UnboundedSender<Withdrawal>);
 
 impl Withdrawals {
     /// Starts the background task. Call it inside the Tokio runtime.
-    pub fn start(proposer: Proposer, stopping: Stopping) -> Self {
+    pub fn start(proposer: Proposer) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         ringfence_replica::spawn(async move {
             loop {
                 let next = tokio::select! {
                     biased;
                     next = receiver.recv() => next,
-                    () = stopping.wait() => None,
+                    () = proposer.inner.stopping.wait() => None,
                 };
                 let Some(withdrawal) = next else { return };
-                ringfence_replica::spawn(withdraw(proposer.clone(), stopping.clone(), withdrawal));
+                ringfence_replica::spawn(withdraw(proposer.clone(), withdrawal));
             }
         });
-        Self { sender }
+        Self(sender)
     }
 
-    /// Withdraws claims in the background.
     pub fn push(&self, withdrawal: Withdrawal) {
         // Sending fails only when the server stops, and then the client retries on another member.
-        let _ = self.sender.send(withdrawal);
+        let _ = self.0.send(withdrawal);
     }
 }
 
@@ -95,7 +89,6 @@ pub fn has_claimed(outcome: &Result<Replies, ServiceError>, count: usize) -> boo
     }
 }
 
-/// The call that asks for a claim.
 pub fn call_of(claim: &Claim) -> Call {
     Call { id: claim.call, attempt: claim.attempt }
 }
@@ -142,7 +135,7 @@ fn requests(claims: &[Claim]) -> Vec<Request> {
     Vec::from_iter(call_claims(claims).map(|claims| Command::Withdraw(claims).into()))
 }
 
-async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal) {
+async fn withdraw(proposer: Proposer, withdrawal: Withdrawal) {
     let Withdrawal { claims, mut is_queued, claiming, delay, done } = withdrawal;
     let mut is_unknown = false;
     if let Some(claiming) = claiming {
@@ -154,21 +147,21 @@ async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal
         sleep(delay).await;
     }
     if is_queued || is_unknown {
-        release(&proposer, &stopping, &claims).await;
+        release(&proposer, &claims).await;
     }
     if let Some(done) = done {
         let _ = done.send(());
     }
     if is_unknown {
         sleep(PATIENCE).await;
-        release(&proposer, &stopping, &claims).await;
+        release(&proposer, &claims).await;
     }
 }
 
 /// Proposes the releases, and retries until they succeed or there is nothing left to release.
-async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
+async fn release(proposer: &Proposer, claims: &[Claim]) {
     let began = Instant::now();
-    while !stopping.is_stopping() && began.elapsed() < TRY {
+    while !proposer.inner.stopping.is_stopping() && began.elapsed() < TRY {
         match proposer.propose(requests(claims)).await {
             Ok(_) => {
                 #[cfg(madsim)]
@@ -178,12 +171,7 @@ async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
             Err(WriteError::Stopping) => return,
             // Retry even after an unknown outcome: a second release finds no claim, and does no
             // harm.
-            Err(
-                WriteError::NoLeader
-                | WriteError::Unknown
-                | WriteError::Overloaded { .. }
-                | WriteError::StateFull { .. },
-            ) => sleep(PAUSE).await,
+            Err(_) => sleep(PAUSE).await,
         }
     }
 }

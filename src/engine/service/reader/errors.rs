@@ -4,7 +4,6 @@
 /// this member or another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader with a quorum was found in time.
     #[error("no leader with a majority was found in time")]
     NoLeader,
     /// This node did not catch up in time, or can't catch up because its disk is stalled.
@@ -15,13 +14,8 @@ pub enum ReadError {
         /// The revision or log index that this member has applied.
         applied: u64,
     },
-    /// Too many reads are already waiting on this member.
     #[error("too many reads are queued on this member")]
-    Overloaded {
-        /// The time after which to retry, in milliseconds.
-        retry_after_ms: u64,
-    },
-    /// This node is stopping.
+    Overloaded { retry_after_ms: u64 },
     #[error("this member is stopping")]
     Stopping,
 }

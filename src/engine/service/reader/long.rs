@@ -76,12 +76,6 @@ pub struct AnswerPermit {
     _bytes: Arc<OwnedSemaphorePermit>,
 }
 
-impl From<OwnedSemaphorePermit> for AnswerPermit {
-    fn from(bytes: OwnedSemaphorePermit) -> Self {
-        Self { _bytes: Arc::new(bytes) }
-    }
-}
-
 impl Default for LongReads {
     /// Lets long reads use at most half of the CPUs.
     fn default() -> Self {
@@ -100,9 +94,6 @@ impl Default for LongReads {
 
 impl LongReads {
     /// Whether this range is a long read: it visits many keys, or reads a file.
-    ///
-    /// # Errors
-    /// The refusal of an invalid range.
     pub fn is_long(replica: &Replica, range: &Range) -> Result<bool, Refusal> {
         match &range.select {
             Select::Span(Span::Key(key)) => Ok(range.revision != 0 && replica.read(&IsSpilled(key, range.revision))?),
@@ -123,12 +114,7 @@ impl LongReads {
         let place = self.waiting.clone().try_acquire_owned().map_err(|_| OVERLOADED)?;
         let turn = self.running.clone().acquire_owned().await.map_err(|_| ReadError::Stopping)?;
         drop(place);
-        let work = move || {
-            let answer = read();
-            drop(turn);
-            answer
-        };
-        blocking(work).await.map_err(|_| ReadError::Stopping)
+        in_turn(turn, read).await
     }
 
     /// Reserves budget for an answer of this size. `None` for a small answer, which isn't counted.
@@ -144,19 +130,16 @@ impl LongReads {
     pub(crate) fn try_hold(&self, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
         let Some((budget, part)) = self.part(size) else { return Ok(None) };
         let held = budget.left.clone().try_acquire_many_owned(part).map_err(|_| OVERLOADED)?;
-        Ok(Some(held.into()))
+        Ok(Some(AnswerPermit { _bytes: Arc::new(held) }))
     }
 
     /// Reserves budget like [`LongReads::hold`], but waits until enough budget is free. Cancel
     /// safe.
-    ///
-    /// # Errors
-    /// [`ReadError::Overloaded`] as for [`LongReads::run`].
     pub(crate) async fn wait_for(&self, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
         let Some((budget, part)) = self.part(size) else { return Ok(None) };
         let _place = self.waiting.clone().try_acquire_owned().map_err(|_| OVERLOADED)?;
         let held = budget.left.clone().acquire_many_owned(part).await.map_err(|_| ReadError::Stopping)?;
-        Ok(Some(held.into()))
+        Ok(Some(AnswerPermit { _bytes: Arc::new(held) }))
     }
 
     /// Which budget an answer needs, and how much of it. Small answers need none.
@@ -171,9 +154,22 @@ impl LongReads {
     }
 }
 
+/// Runs `work` on a blocking thread. The `turn` is held until the work ends, even if the caller is
+/// cancelled.
+pub async fn in_turn<T: Send + 'static>(
+    turn: impl Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ReadError> {
+    let work = move || {
+        let _turn = turn;
+        work()
+    };
+    blocking(work).await.map_err(|_| ReadError::Stopping)
+}
+
 const OVERLOADED: ReadError = ReadError::Overloaded { retry_after_ms: RETRY_AFTER_MS };
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use futures::{FutureExt, future::join_all};
 

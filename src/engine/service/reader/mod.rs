@@ -24,13 +24,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-#[cfg(not(madsim))]
-use crate::telemetry::slow::SlowLog;
 use crate::{
     limits::{READS_WAITING_MAX, RETRY_AFTER_MS, pace::Pace},
     proposer::{Acknowledged, ConsensusSlot, Proposer},
+    telemetry::slow::SlowLog,
 };
 
+pub(crate) use self::long::in_turn;
 pub use self::{
     errors::ReadError,
     long::{AnswerPermit, LongReads, Size},
@@ -55,7 +55,6 @@ struct Inner {
     rounds: Mutex<Rounds>,
     round_ended: Notify,
     long: LongReads,
-    #[cfg(not(madsim))]
     slow: Arc<SlowLog>,
 }
 
@@ -72,28 +71,22 @@ struct Rounds {
 }
 
 impl Reader {
-    /// Creates a reader that uses the same node as this proposer.
-    pub fn new(replica: Arc<Replica>, proposer: &Proposer, stopping: Stopping) -> Self {
-        let consensus = proposer.consensus();
+    pub fn new(proposer: &Proposer) -> Self {
         let inner = Inner {
-            replica,
-            stopping,
-            consensus,
-            acknowledged: proposer.acknowledged(),
+            replica: proposer.inner.replica.clone(),
+            stopping: proposer.inner.stopping.clone(),
+            consensus: proposer.consensus(),
+            acknowledged: proposer.inner.acknowledged.clone(),
             rounds: Mutex::default(),
             round_ended: Notify::new(),
             long: LongReads::default(),
-            #[cfg(not(madsim))]
-            slow: proposer.slow_log(),
+            slow: proposer.inner.slow.clone(),
         };
         Self { inner: Arc::new(inner) }
     }
 
     /// Waits until this node has applied every write that any member acknowledged before this call.
     /// Waits at most [`PATIENCE`]. Cancel safe.
-    ///
-    /// # Errors
-    /// See [`ReadError`].
     pub async fn linearizable(&self) -> Result<(), ReadError> {
         let open = |rounds: &Rounds| rounds.waiting.len() + rounds.in_rounds;
         if open(&self.inner.rounds.lock()) >= READS_WAITING_MAX {
@@ -108,10 +101,8 @@ impl Reader {
         let index = self.index().await?;
         let confirmed = began.elapsed();
         let left = PATIENCE.saturating_sub(confirmed);
-        #[cfg(not(madsim))]
         let is_behind = self.inner.replica.applied() < index;
         let applied = self.bounded(left, self.inner.replica.wait_applied(index)).await?;
-        #[cfg(not(madsim))]
         self.inner.slow.read(confirmed, if is_behind { began.elapsed() - confirmed } else { Duration::ZERO });
         applied.ok_or_else(|| ReadError::Behind { wanted: index, applied: self.inner.replica.applied() })?;
         if let Some(count) = unplaced {
@@ -122,11 +113,14 @@ impl Reader {
 
     /// Waits until this member has applied the writes that it has acknowledged itself. Gives up if
     /// those writes don't arrive, since stale reads must work without a leader. Cancel safe.
-    pub async fn own_writes(&self) {
-        let Inner { acknowledged, consensus, replica, .. } = &*self.inner;
+    ///
+    /// # Errors
+    /// [`ReadError::Stopping`]: the member applies no more, and its clients can use another.
+    pub async fn own_writes(&self) -> Result<(), ReadError> {
+        let Inner { acknowledged, consensus, replica, stopping, .. } = &*self.inner;
         let revision = acknowledged.revision();
         if revision <= replica.revision() && acknowledged.unplaced().is_none() {
-            return;
+            return Ok(());
         }
         // Box the wait, so that the futures of reads that needn't wait stay small.
         Box::pin(async {
@@ -144,15 +138,17 @@ impl Reader {
             }
         })
         .await;
+        if stopping.is_stopping() { Err(ReadError::Stopping) } else { Ok(()) }
     }
 
     /// Waits for [`Reader::own_writes`], and then until the hub has published those writes. Watches
     /// need this, because the hub learns of an entry slightly later than readers can see it.
-    pub async fn own_writes_published(&self) {
-        self.own_writes().await;
+    pub async fn own_writes_published(&self) -> Result<(), ReadError> {
+        self.own_writes().await?;
         if self.inner.acknowledged.is_used() {
             self.inner.replica.between_entries(|_, _| ());
         }
+        Ok(())
     }
 
     /// Waits up to [`PATIENCE`] until this node has applied this revision, and then for
@@ -169,21 +165,11 @@ impl Reader {
         self.bounded(PATIENCE, self.inner.replica.wait_revision(revision))
             .await?
             .ok_or_else(|| ReadError::Behind { wanted: revision, applied: self.inner.replica.revision() })?;
-        self.own_writes().await;
-        Ok(())
+        self.own_writes().await
     }
 
-    /// The budgets of long reads.
     pub fn long(&self) -> &LongReads {
         &self.inner.long
-    }
-
-    /// Returns the leader's commit index as of this call. Waits at most [`PATIENCE`]. Cancel safe.
-    ///
-    /// # Errors
-    /// [`ReadError::NoLeader`], [`ReadError::Stopping`].
-    pub async fn committed(&self) -> Result<u64, ReadError> {
-        self.index().await
     }
 
     /// Returns a read index for a follower's forwarded request.
@@ -201,17 +187,17 @@ impl Reader {
     /// Awaits `wait`. Returns `None` on timeout, or if a full or stalled disk keeps entries from
     /// arriving.
     async fn bounded(&self, patience: Duration, wait: impl Future<Output = ()>) -> Result<Option<()>, ReadError> {
-        let mut wait = std::pin::pin!(wait);
         tokio::select! {
             biased;
-            done = timeout(patience, &mut wait) => Ok(done.ok()),
+            done = timeout(patience, wait) => Ok(done.ok()),
             () = self.inner.stopping.wait() => Err(ReadError::Stopping),
-            () = held_up(&self.inner.consensus) => Ok(None),
+            () = self.inner.consensus.held_up() => Ok(None),
         }
     }
 
-    /// Joins a round that starts after this call, and returns its read index.
-    async fn index(&self) -> Result<u64, ReadError> {
+    /// Joins a round that starts after this call, and returns its read index. Waits at most
+    /// [`PATIENCE`]. Cancel safe.
+    pub(crate) async fn index(&self) -> Result<u64, ReadError> {
         let (answer, receiver) = oneshot::channel();
         let start = {
             let mut rounds = self.inner.rounds.lock();
@@ -222,13 +208,6 @@ impl Reader {
             tokio::spawn(run(self.inner.clone()));
         }
         receiver.await.unwrap_or(Err(ReadError::Stopping))
-    }
-}
-
-async fn held_up(consensus: &ConsensusSlot) {
-    match consensus.get() {
-        Some(node) => node.held_up().await,
-        None => std::future::pending().await,
     }
 }
 
@@ -305,13 +284,11 @@ async fn round(inner: &Inner) -> Result<u64, ReadError> {
         }
         #[cfg(madsim)]
         ringfence_probes::plant!(LocalReadOnFormerLeader if seen.is_me => return Ok(inner.replica.applied()));
-        match ask(&node, left).await {
-            Some(answer) => return answer,
-            None => {
-                let wait = if seen.leader.is_some() { BACK_OFF } else { left };
-                let _ = timeout(wait.min(left), node.leadership_changed(&seen)).await;
-            }
+        if let Some(answer) = ask(&node, left).await {
+            return answer;
         }
+        let wait = if seen.leader.is_some() { BACK_OFF } else { left };
+        let _ = timeout(wait.min(left), node.leadership_changed(&seen)).await;
     }
 }
 
@@ -362,7 +339,6 @@ const CONTACT_CHECK_EVERY: Duration = Duration::from_secs(2);
 const CUT_OFF_GRACE: Duration = Duration::from_millis(500);
 
 impl QuorumContact {
-    /// Creates a check that uses this reader.
     pub fn new(reader: Reader) -> Self {
         Self { reader, listeners: Arc::default() }
     }
@@ -397,9 +373,8 @@ impl QuorumContact {
             let mut listeners = self.listeners.lock();
             listeners.waiting.retain(|listener| !listener.is_closed());
             if lost {
-                for listener in listeners.waiting.drain(..) {
-                    let _ = listener.send(());
-                }
+                // Dropping a sender wakes its listener.
+                listeners.waiting.clear();
             }
             if listeners.waiting.is_empty() {
                 listeners.running = false;

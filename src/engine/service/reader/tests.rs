@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    Command, Delete, Op, Put, Refusal, Span, Txn,
+    Command, Delete, Op, Put, Refusal, Reply, Span, TxnReply,
     limits::KEY_BYTES_MAX,
     query::{Filter, Range, Select, Sort, WholeRange},
 };
@@ -10,18 +10,13 @@ use ringfence_core::{
 use super::ReadError;
 use crate::{
     Freshness, ServiceError,
-    access::authorization::tests::{apply, service},
-    proposer::fake::FakeCluster,
+    fake::{FakeCluster, service_at, txn},
     streams::{ListEnd, Pages},
 };
 
-fn txn(op: Op) -> Command {
-    Command::Txn(Txn { then: vec![op], ..Txn::default() })
-}
-
 /// Puts these keys, with values of this size.
 fn put(cluster: &FakeCluster, keys: &[&'static [u8]], bytes: usize) {
-    keys.iter().for_each(|key| apply(cluster, vec![txn(Op::Put(Put::new(*key, vec![0; bytes])))]));
+    keys.iter().for_each(|key| drop(cluster.apply([txn([Op::Put(Put::new(*key, vec![0; bytes]))])])));
 }
 
 fn all() -> Range {
@@ -30,7 +25,7 @@ fn all() -> Range {
 
 #[tokio::test]
 async fn an_answer_waits_for_budget_and_then_reads_the_newest_state() {
-    let (cluster, service) = service();
+    let (cluster, service) = service_at(2);
     put(&cluster, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
     let held = cluster.reader.long().hold(usize::MAX).unwrap();
     let mut waiting = service.read_in_turn(WholeRange(all()), Freshness::Linearizable);
@@ -51,12 +46,22 @@ async fn an_answer_waits_for_budget_and_then_reads_the_newest_state() {
 
 #[tokio::test]
 async fn a_stopping_server_ends_the_wait_for_budget() {
-    let (cluster, service) = service();
+    let (cluster, service) = service_at(2);
     put(&cluster, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
     let _held = cluster.reader.long().hold(usize::MAX).unwrap();
     let waiting = service.read_in_turn(WholeRange(all()), Freshness::AtLeast(0));
     cluster.stopping.stop();
     assert_eq!(waiting.await.err(), Some(ServiceError::Read(ReadError::Stopping)));
+}
+
+#[tokio::test]
+async fn a_stopping_server_does_not_answer_without_a_write_that_it_acknowledged() {
+    let (cluster, service) = service_at(2);
+    let reply = TxnReply { succeeded: true, revision: cluster.fake.replica.revision() + 1, results: Vec::new() };
+    cluster.proposer.inner.acknowledged.note(&[Ok(Reply::Txn(reply))]);
+    cluster.stopping.stop();
+    assert_eq!(service.read(&all(), Freshness::AtLeast(0)).await.err(), Some(ReadError::Stopping.into()));
+    assert_eq!(cluster.reader.own_writes_published().await, Err(ReadError::Stopping));
 }
 
 /// Reads all pages. Returns all keys, the number of pages, and the list's totals.
@@ -74,31 +79,24 @@ async fn read_all(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
 
 #[tokio::test]
 async fn pages_return_the_same_as_a_single_answer() {
-    let (cluster, service) = service();
+    let (cluster, service) = service_at(2);
     let longest: &'static [u8] = Box::leak(vec![b'b'; KEY_BYTES_MAX].into_boxed_slice());
     put(&cluster, &[b"a", b"a/1", longest, b"c", b"\xff", b"\xff\xff"], 700_000);
     let between = Span::Between { start: "a/".into(), end: "d".into() };
     let spans = [Span::Prefix(Bytes::new()), Span::Prefix("a".into()), Span::From("b".into()), between];
     let changed = Filter { mod_revision: (3, 6), ..Filter::default() };
     for span in spans.into_iter().chain([Span::Key("c".into()), Span::Key("none".into())]) {
-        for descending in [false, true] {
-            for limit in [1, 2, usize::MAX] {
-                for filter in [Filter::default(), changed] {
-                    for count_only in [false, true] {
-                        let select = Select::Span(span.clone());
-                        let range = Range { select, descending, limit, filter, count_only, ..all() };
-                        let whole = service.look(&WholeRange(range.clone())).unwrap().0;
-                        let pages = Pages::open(&service, range.clone(), Freshness::Linearizable).await.unwrap();
-                        let (keys, pages, end) = read_all(pages).await;
-                        let expected: Vec<_> = whole.keys.into_iter().map(|version| version.key).collect();
-                        assert_eq!(
-                            (&keys, end),
-                            (&expected, ListEnd { more: whole.more, count: whole.count }),
-                            "{range:?}"
-                        );
-                        assert_eq!(pages, expected.len().max(1), "{range:?}");
-                    }
-                }
+        for (descending, count_only) in [(false, false), (false, true), (true, false), (true, true)] {
+            for (limit, filter) in
+                [1, 2, usize::MAX].into_iter().flat_map(|it| [(it, Filter::default()), (it, changed)])
+            {
+                let range =
+                    Range { select: Select::Span(span.clone()), descending, limit, filter, count_only, ..all() };
+                let whole = service.look(&WholeRange(range.clone())).unwrap().0;
+                let pages = Pages::open(&service, range.clone(), Freshness::Linearizable).await.unwrap();
+                let keys: Vec<_> = whole.keys.into_iter().map(|version| version.key).collect();
+                let (count, end) = (keys.len().max(1), ListEnd { more: whole.more, count: whole.count });
+                assert_eq!(read_all(pages).await, (keys, count, end), "{range:?}");
             }
         }
     }
@@ -106,14 +104,14 @@ async fn pages_return_the_same_as_a_single_answer() {
 
 #[tokio::test]
 async fn all_pages_come_from_one_revision() {
-    let (cluster, service) = service();
+    let (cluster, service) = service_at(2);
     put(&cluster, &[b"a", b"b", b"c"], 700_000);
     let revision = cluster.fake.replica.revision();
     let mut pages = Pages::open(&service, all(), Freshness::Linearizable).await.unwrap();
     assert_eq!(pages.next().await.unwrap().keys[0].key, "a");
-    apply(&cluster, vec![txn(Op::Delete(Delete::new(Span::Prefix(Bytes::new()))))]);
+    cluster.apply([txn([Op::Delete(Delete::new(Span::Prefix(Bytes::new())))])]);
     put(&cluster, &[b"bb"], 1);
-    apply(&cluster, vec![Command::Compact { revision: revision + 2 }]);
+    cluster.apply([Command::Compact { revision: revision + 2 }]);
     assert_eq!(pages.header.revision, revision);
     let (keys, _, end) = read_all(pages).await;
     assert_eq!((keys, end), (vec!["b".into(), "c".into()], ListEnd { more: false, count: 3 }));

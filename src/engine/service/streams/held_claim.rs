@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::{
     Leaving, Service, ServiceError,
     calls::writes::CloseSession,
-    locks::{self, Start, Until},
+    locks::{self, Until},
     watch::Signal,
 };
 
@@ -32,7 +32,6 @@ pub enum Loss {
     /// This member is stopping, or has lost its quorum.
     #[error("this member can't vouch for it any more")]
     MemberLeaving,
-    /// The claim has reached its maximum hold time.
     #[error("it was held for longer than max_hold")]
     HeldTooLong,
 }
@@ -52,13 +51,8 @@ pub struct ConnectionSession {
 impl ConnectionSession {
     /// Wraps a session that is already open. `sent` is when the request that opened it was sent.
     pub fn new(service: &Service, id: SessionId, ttl_ms: u64, sent: Instant) -> Self {
-        Self {
-            service: service.clone(),
-            id,
-            ttl: Duration::from_millis(ttl_ms),
-            renewed: sent,
-            is_left_to_expire: false,
-        }
+        let ttl = Duration::from_millis(ttl_ms);
+        Self { service: service.clone(), id, ttl, renewed: sent, is_left_to_expire: false }
     }
 
     /// Whether the last renewal is recent enough to tell the client of it. The client counts the
@@ -69,9 +63,6 @@ impl ConnectionSession {
 
     /// Waits until a third of the TTL has passed, and renews the session. On return, two thirds of
     /// the TTL remain, even if this member was paused meanwhile. Cancel safe.
-    ///
-    /// # Errors
-    /// [`Loss::SessionGone`], [`Loss::NotRenewed`].
     pub async fn keep_alive(&mut self) -> Result<(), Loss> {
         loop {
             self.renew().await?;
@@ -130,7 +121,6 @@ pub struct Hold {
 /// An event that doesn't end a [`Hold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldEvent {
-    /// The session was renewed.
     Renewed,
     /// A candidate with a higher priority is next in the queue; see [`Hold::yield_after`].
     Outranked,
@@ -139,9 +129,6 @@ pub enum HoldEvent {
 impl Hold {
     /// Opens a session and makes the claims in one log entry. Renews the session while the claims
     /// wait.
-    ///
-    /// # Errors
-    /// As [`Service::claim_all`].
     pub async fn acquire(
         service: &Service,
         claims: Vec<Claim>,
@@ -163,7 +150,7 @@ impl Hold {
             Err(error) => return Err(error),
         };
         let mut views = queued?;
-        let mut granted = pin!(locks::wait(service, claims, Start::Queued(views.clone()), Until::Granted(patience)));
+        let mut granted = pin!(service.await_grant(claims, views.clone(), patience));
         while !views.iter().all(|view| view.owner) {
             tokio::select! {
                 biased;

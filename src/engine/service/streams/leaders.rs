@@ -19,9 +19,6 @@ pub struct LeaderStream {
 
 impl LeaderStream {
     /// Opens the stream at a state that includes every acknowledged write.
-    ///
-    /// # Errors
-    /// As [`Service::read`].
     pub async fn open(service: &Service, name: Bytes) -> Result<Self, ServiceError> {
         let query = Queue { name: name.clone(), limit: 1 };
         service.read(&query, Freshness::Linearizable).await?;

@@ -20,7 +20,7 @@ pub struct Open<T> {
     watching: Watching,
     /// Changes that the watch has taken from the hub but hasn't sent yet.
     backlog: Backlog,
-    delivery: Delivery,
+    pub delivery: Delivery,
     /// The protocol's own data for this watch.
     pub own: T,
 }
@@ -28,10 +28,6 @@ pub struct Open<T> {
 impl<T> Open<T> {
     /// The first revision that wasn't completely sent.
     pub fn next_revision(&self) -> Revision {
-        #[cfg(madsim)]
-        if let Some(revision) = self.backlog.skipped_by_mistake() {
-            return revision;
-        }
         self.backlog.next_revision().unwrap_or_else(|| self.watching.next_revision())
     }
 
@@ -45,12 +41,6 @@ impl<T> Open<T> {
         if self.backlog.next_revision().is_some() { None } else { self.watching.progress() }
     }
 
-    /// Whether the client accepts a large revision in parts, or only whole.
-    pub fn delivery(&self) -> Delivery {
-        self.delivery
-    }
-
-    /// The watch's filter.
     pub fn filter(&self) -> &Filter {
         self.watching.filter()
     }
@@ -60,14 +50,10 @@ impl<T> Open<T> {
 pub enum Update<E, T> {
     /// A part of a snapshot of the watched keys; see [`Step::Snapshot`].
     Snapshot {
-        /// The revision of the snapshot.
         revision: Revision,
-        /// The keys of this part, in order.
         keys: Vec<KeyVersion>,
-        /// This is the last part.
         complete: bool,
     },
-    /// A batch of events.
     Events(Portion<E>),
     /// The watch has ended. Holds the reason and the removed watch.
     Over(End, Open<T>),
@@ -85,21 +71,18 @@ pub struct Turns<W, T> {
     unfinished: Option<u64>,
     /// The number of turns since the last update.
     idle_turns: usize,
-    open: BTreeMap<u64, Open<T>>,
+    /// Removing a watch ends it.
+    pub watches: BTreeMap<u64, Open<T>>,
     wording: PhantomData<fn() -> W>,
 }
 
 impl<W: Wording, T> Turns<W, T> {
-    /// Creates an empty set of watches for this service's caller.
     pub fn new(service: Service, outbox: Outbox) -> Self {
-        let (mailbox, pause, open) = (Mailbox::default(), Pause::default(), BTreeMap::new());
-        Self { service, mailbox, pause, outbox, unfinished: None, idle_turns: 0, open, wording: PhantomData }
+        let (mailbox, pause, watches) = (Mailbox::default(), Pause::default(), BTreeMap::new());
+        Self { service, mailbox, pause, outbox, unfinished: None, idle_turns: 0, watches, wording: PhantomData }
     }
 
     /// Starts a watch under a number that no other watch has.
-    ///
-    /// # Errors
-    /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
     pub async fn begin(
         &mut self,
         number: u64,
@@ -108,57 +91,17 @@ impl<W: Wording, T> Turns<W, T> {
         delivery: Delivery,
         own: T,
     ) -> Result<&Open<T>, ServiceError> {
-        self.await_own_writes().await;
+        self.await_own_writes().await?;
         let watching = self.service.watch(filter, begin, &self.mailbox, number).await?;
         let open = Open { watching, backlog: Backlog::default(), delivery, own };
-        Ok(self.open.entry(number).insert_entry(open).into_mut())
+        Ok(self.watches.entry(number).insert_entry(open).into_mut())
     }
 
     /// Waits until this member has applied and published the writes that it has acknowledged. A new
     /// watch then begins after those writes, and a progress report includes them.
-    pub fn await_own_writes(&self) -> impl Future<Output = ()> + Send + use<W, T> {
+    pub fn await_own_writes(&self) -> impl Future<Output = Result<(), ServiceError>> + Send + use<W, T> {
         let reader = self.service.member().reader.clone();
-        async move { reader.own_writes_published().await }
-    }
-
-    /// Ends a watch.
-    pub fn end(&mut self, number: u64) -> Option<Open<T>> {
-        self.open.remove(&number)
-    }
-
-    /// Ends all watches.
-    pub fn clear(&mut self) {
-        self.open.clear();
-    }
-
-    /// The watch with this number.
-    pub fn get_mut(&mut self, number: u64) -> Option<&mut Open<T>> {
-        self.open.get_mut(&number)
-    }
-
-    /// All watches, in the order of their numbers.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, &Open<T>)> {
-        self.open.iter().map(|(number, open)| (*number, open))
-    }
-
-    /// Iterates mutably, in the same order as [`Self::iter`].
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut Open<T>)> {
-        self.open.iter_mut().map(|(number, open)| (*number, open))
-    }
-
-    /// Whether a watch has this number.
-    pub fn contains(&self, number: u64) -> bool {
-        self.open.contains_key(&number)
-    }
-
-    /// The number of open watches.
-    pub fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    /// Whether no watch is open.
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        async move { Ok(reader.own_writes_published().await?) }
     }
 
     /// Returns this member's newest revision if all watches have sent every event up to it, and
@@ -166,13 +109,13 @@ impl<W: Wording, T> Turns<W, T> {
     pub fn all_sent(&self) -> Option<Revision> {
         // Check the mailbox first. It lists every watch with unsent changes, so a busy stream can
         // answer without visiting each watch.
-        if self.mailbox.is_empty() { self.sent(self.open.values()) } else { None }
+        if self.mailbox.is_empty() { self.sent(self.watches.values()) } else { None }
     }
 
     /// Returns this member's newest revision if this watch has sent every event up to it.
     /// [`Self::all_sent`] does the same for all watches.
     pub fn sent_up_to(&self, number: u64) -> Option<Revision> {
-        self.sent(self.open.get(&number).into_iter())
+        self.sent(self.watches.get(&number).into_iter())
     }
 
     fn sent<'a>(&self, mut open: impl Iterator<Item = &'a Open<T>> + Clone) -> Option<Revision>
@@ -209,9 +152,9 @@ impl<W: Wording, T> Turns<W, T> {
 
     async fn next(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let number = self.unfinished.take().or_else(|| self.mailbox.take())?;
-        let open = self.open.get_mut(&number)?;
+        let open = self.watches.get_mut(&number)?;
         if open.backlog.next_revision().is_none() {
-            match open.watching.step_into(&self.outbox).await {
+            match open.watching.step(&self.outbox).await {
                 Step::Idle | Step::Again => return None,
                 Step::Snapshot { revision, keys, complete } => {
                     return Some((number, Update::Snapshot { revision, keys, complete }));
@@ -225,7 +168,7 @@ impl<W: Wording, T> Turns<W, T> {
 
     /// Returns the next events from a watch's backlog.
     fn events(&mut self, number: u64) -> Option<(u64, Update<W::Event, T>)> {
-        let open = self.open.get_mut(&number)?;
+        let open = self.watches.get_mut(&number)?;
         match open.backlog.next::<W>(&open.watching, open.delivery) {
             Ok(events) => {
                 if open.backlog.next_revision().is_some() {
@@ -247,6 +190,6 @@ impl<W: Wording, T> Turns<W, T> {
     }
 
     fn over(&mut self, number: u64, end: End) -> Option<(u64, Update<W::Event, T>)> {
-        Some((number, Update::Over(end, self.end(number)?)))
+        Some((number, Update::Over(end, self.watches.remove(&number)?)))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_core::{
     KeyVersion, Refusal, Span, State,
-    limits::{RANGE_ENTRIES_MAX, key_bytes_max},
+    limits::RANGE_ENTRIES_MAX,
     query::{Filter, Page, Query, Range, RangeAnswer, Select, Stats},
 };
 use ringfence_replica::Replica;
@@ -18,9 +18,10 @@ use crate::{
         large::{Counted, Large, size_of},
         service::{Freshness, Service},
     },
-    errors::ServiceError,
-    headers::Header,
+    errors::Result,
+    member::Header,
     reader::{AnswerPermit, Size},
+    watch::key_after,
 };
 
 /// Maximum bytes of keys and values in a page, unless a single key has more.
@@ -75,7 +76,6 @@ pub struct Pages {
     state: State,
     /// The header of the state that the pages are read from.
     pub header: Header,
-    /// The requested range.
     range: Range,
     /// The keys that weren't returned yet.
     rest: Range,
@@ -87,9 +87,7 @@ pub struct Pages {
     pub held: Option<AnswerPermit>,
 }
 
-/// One page of a list.
 pub struct Part {
-    /// The page's keys.
     pub keys: Vec<KeyVersion>,
     /// The list's totals. Only the last page has them.
     pub end: Option<ListEnd>,
@@ -110,7 +108,7 @@ impl Pages {
     ///
     /// # Errors
     /// As [`Service::read`]. A range that isn't sorted by key is refused.
-    pub async fn open(service: &Service, range: Range, freshness: Freshness) -> Result<Self, ServiceError> {
+    pub async fn open(service: &Service, range: Range, freshness: Freshness) -> Result<Self> {
         let is_long = range.is_long(&service.member().replica)?;
         let counted = service.read_in_turn(Beginning(range.clone()), freshness).await?;
         let Counted { answer: (state, first), header, held } = counted;
@@ -123,7 +121,7 @@ impl Pages {
     /// # Errors
     /// Fails if the range query is refused, for example because the history that the list needs has
     /// been compacted.
-    pub async fn next(&mut self) -> Result<Part, ServiceError> {
+    pub async fn next(&mut self) -> Result<Part> {
         self.check_age()?;
         let RangeAnswer { keys, more, .. } = match self.first.take() {
             Some(first) => first,
@@ -141,24 +139,21 @@ impl Pages {
         Ok(Part { keys, end: Some(ListEnd { more, count }) })
     }
 
-    async fn count(&self) -> Result<u64, ServiceError> {
+    async fn count(&self) -> Result<u64> {
         let counted = Range { count_only: true, filter: Filter::default(), ..self.range.clone() };
         Ok(self.run_query(counted).await?.count)
     }
 
     /// Runs a query on this list's state.
-    async fn run_query<Q>(&self, question: Q) -> Result<Q::Answer, ServiceError>
-    where
-        Q: Query<Answer: Send> + Send + 'static,
-    {
+    async fn run_query<Q: Query<Answer: Send> + Send + 'static>(&self, question: Q) -> Result<Q::Answer> {
         if !self.is_long {
             return Ok(self.state.read(&question)?);
         }
         let state = self.state.clone();
-        Ok(self.service.member().reader.long().run(move || state.read(&question)).await??)
+        Ok(self.service.read_long(move || state.read(&question)).await??)
     }
 
-    fn check_age(&self) -> Result<(), ServiceError> {
+    fn check_age(&self) -> Result<()> {
         if self.began.elapsed() < COMPACTED_MAX {
             return Ok(());
         }
@@ -173,15 +168,9 @@ fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
     if descending {
         return Span::Between { start, end: last.clone() };
     }
-    let start = after(last);
+    let start = key_after(last).unwrap_or_else(|| [last, &b"\0"[..]].concat().into());
     match end {
         Some(end) => Span::Between { start, end },
         None => Span::From(start),
     }
-}
-
-/// The smallest possible key after this one.
-fn after(key: &Bytes) -> Bytes {
-    let longest = if key.len() < key_bytes_max(key) { None } else { Span::end_of_prefix(key) };
-    longest.unwrap_or_else(|| [key, &b"\0"[..]].concat().into())
 }

@@ -3,7 +3,8 @@
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    Service, ServiceError,
+    Service,
+    errors::Result,
     watch::{Begin, Filter, Mailbox, Outbox, Pause, Step, Watching},
 };
 
@@ -19,25 +20,14 @@ pub struct WatchStream {
 
 impl WatchStream {
     /// Begins a watch. The watch ends if the access rules stop allowing it.
-    ///
-    /// # Errors
-    /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
-    pub async fn open(service: &Service, filter: Filter, begin: Begin) -> Result<Self, ServiceError> {
+    pub async fn open(service: &Service, filter: Filter, begin: Begin) -> Result<Self> {
         Self::open_into(service.outbox(), service, filter, begin).await
     }
 
     /// Like [`WatchStream::open`], for a stream that has its outbox already.
-    ///
-    /// # Errors
-    /// As for [`WatchStream::open`].
-    pub async fn open_into(
-        outbox: Outbox,
-        service: &Service,
-        filter: Filter,
-        begin: Begin,
-    ) -> Result<Self, ServiceError> {
+    pub async fn open_into(outbox: Outbox, service: &Service, filter: Filter, begin: Begin) -> Result<Self> {
         let mailbox = Mailbox::default();
-        service.member().reader.own_writes_published().await;
+        service.member().reader.own_writes_published().await?;
         let watching = service.watch(filter, begin, &mailbox, 0).await?;
         Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), outbox, watching })
     }
@@ -52,7 +42,7 @@ impl WatchStream {
                 () = self.pause.turn(&self.mailbox) => self.mailbox.take(),
                 () = sleep_until(idle_at.unwrap_or_else(Instant::now)), if idle_at.is_some() => return Step::Idle,
             };
-            let step = self.watching.step_into(&self.outbox).await;
+            let step = self.watching.step(&self.outbox).await;
             match step {
                 Step::Idle | Step::Again => continue,
                 Step::Events(_) => self.pause.begin(|| self.service.member().hub.watches()),

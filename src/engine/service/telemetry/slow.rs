@@ -18,7 +18,6 @@ const LINES_MAX: u32 = 5;
 /// Maximum bytes of a key or name in a log line.
 const NAME_BYTES_MAX: usize = 100;
 
-/// One member's log of slow requests.
 #[derive(Default)]
 pub struct SlowLog {
     /// The threshold in milliseconds; 0 turns the log off.

@@ -144,7 +144,6 @@ impl fmt::Display for Trace {
     }
 }
 
-/// A span that hasn't ended yet.
 #[derive(Debug)]
 pub struct TraceSpan {
     trace: Trace,
@@ -177,7 +176,6 @@ impl TraceSpan {
         self.trace
     }
 
-    /// Records a request that has ended.
     pub fn record_request(self, door: &'static str, method: &str, outcome: Outcome) {
         if !self.trace.sampled {
             return;
@@ -236,6 +234,11 @@ impl TraceSpan {
             error = error.as_deref()
         );
     }
+}
+
+/// Starts a span in each of these traces that is recorded.
+pub(crate) fn spans(traces: impl IntoIterator<Item = Trace>) -> Vec<TraceSpan> {
+    traces.into_iter().filter_map(|trace| trace.span(Instant::now())).collect()
 }
 
 /// Nanoseconds since 1970.

@@ -31,7 +31,6 @@ pub trait Wording {
     /// complete.
     const PREV_BYTES_IN_PARTS_MAX: usize;
 
-    /// The protocol's event type.
     type Event;
 
     /// Converts an event, with or without its previous version.
@@ -44,23 +43,19 @@ pub trait Wording {
 /// Whether a client accepts a large revision in parts, or only whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// The client accepts a large revision in parts.
     InParts,
     /// The client needs whole revisions. A revision whose events exceed this many bytes can't be
     /// sent.
     Whole(usize),
 }
 
-/// The events of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Portion<E> {
-    /// The events, in order.
     pub events: Vec<E>,
     /// The last event's revision is incomplete, and continues in the next message.
     pub more: bool,
 }
 
-/// A revision that is too large to send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLarge(pub Revision);
 
@@ -83,21 +78,13 @@ impl Backlog {
 
     /// The first revision that wasn't completely sent.
     pub fn next_revision(&self) -> Option<Revision> {
-        self.changes.front().map(|change| change.revision)
-    }
-
-    /// A bug planted to test the simulation: treats a partly sent revision as complete, and returns
-    /// the revision after it.
-    #[cfg(madsim)]
-    pub fn skipped_by_mistake(&self) -> Option<Revision> {
-        let is_skipped = self.sent > 0 && ringfence_probes::plant!(PartCountsAsWhole);
-        self.next_revision().filter(|_| is_skipped).map(|revision| revision + 1)
+        let next = self.changes.front()?.revision;
+        #[cfg(madsim)]
+        ringfence_probes::plant!(PartCountsAsWhole if self.sent > 0 => return Some(next + 1));
+        Some(next)
     }
 
     /// Returns the next message, which has no events if the backlog is empty.
-    ///
-    /// # Errors
-    /// Fails if the next revision is too large to send.
     pub fn next<W: Wording>(&mut self, watching: &Watching, delivery: Delivery) -> Result<Portion<W::Event>, TooLarge> {
         let whole = if self.sent == 0 { self.fitting::<W>(watching, delivery) } else { 0 };
         let Some(change) = self.changes.front().filter(|_| whole == 0).cloned() else {

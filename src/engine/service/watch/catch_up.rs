@@ -17,10 +17,11 @@ use ringfence_core::{
     Change, KeyVersion, Refusal, Revision, Span, State, limits,
     query::{ChangeOf, Page, Range, Revisions, RevisionsAnswer, Select, Stats},
 };
-use ringfence_replica::{Replica, blocking};
+use ringfence_replica::Replica;
 use tokio::sync::Semaphore;
 
 use super::feed::{Filter, change_bytes};
+use crate::reader::in_turn;
 
 /// Maximum number of watches that read at once. Each gives up its turn after one message.
 const READING_MAX: usize = 2;
@@ -71,7 +72,6 @@ pub enum Found {
 }
 
 impl Found {
-    /// The message's approximate size.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Buffered(changes) | Self::History { changes, .. } => changes.iter().map(|it| change_bytes(it)).sum(),
@@ -130,23 +130,17 @@ impl CatchUp {
     /// Waits for a turn, and reads on a blocking thread. Cancel safe.
     pub async fn read_in_turn(self: &Arc<Self>, wanted: Wanted) -> Found {
         let (this, turn) = (self.clone(), self.turns.clone().acquire_owned().await);
-        let read = blocking(move || {
-            let _turn = turn;
-            this.read(&wanted)
+        let read = in_turn(turn, move || {
+            let (_, state) = this.replica.state();
+            match &wanted.snapping {
+                Some(snapping) => snapshot_part(&state, &wanted, snapping),
+                None => this.history(&state, &wanted).unwrap_or_else(|refusal| Found::refused(&refusal)),
+            }
         });
         match read.await {
             Ok(found) => found,
             // The runtime is shutting down, and will drop this task.
             Err(_) => std::future::pending().await,
-        }
-    }
-
-    /// Reads on this thread.
-    pub fn read(&self, wanted: &Wanted) -> Found {
-        let (_, state) = self.replica.state();
-        match &wanted.snapping {
-            Some(snapping) => snapshot_part(&state, wanted, snapping),
-            None => self.history(&state, wanted).unwrap_or_else(|refusal| Found::refused(&refusal)),
         }
     }
 
@@ -182,7 +176,7 @@ impl CatchUp {
         self.searches.lock().revisions(state, span, from)
     }
 
-    #[cfg(all(test, not(madsim)))]
+    #[cfg(test)]
     pub fn searches_started(&self) -> usize {
         self.searches.lock().started
     }
@@ -251,24 +245,20 @@ fn snapshot_part(state: &State, wanted: &Wanted, snapping: &Snapping) -> Found {
 
 /// The part of the span above this key; `None` if there is none.
 fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
-    let Some(after) = after else {
-        return Some(span.clone());
-    };
-    // No byte can be appended to a key of maximum length, so continue at the first key that doesn't
-    // have this key as a prefix.
-    let start = if after.len() < limits::key_bytes_max(&after) {
-        [after.as_ref(), &[0]].concat().into()
-    } else {
-        Span::end_of_prefix(&after)?
-    };
-    let end = match span {
-        Span::Key(_) => return None,
-        Span::Between { end, .. } => Some(end.clone()),
-        Span::Prefix(prefix) => Span::end_of_prefix(prefix),
-        Span::From(_) => None,
-    };
-    match end {
+    let Some(after) = after else { return Some(span.clone()) };
+    let start = key_after(&after)?;
+    match span.edges().1 {
         Some(end) => (start < end).then_some(Span::Between { start, end }),
         None => Some(Span::From(start)),
+    }
+}
+
+/// The smallest possible key after this one. No byte can be appended to a key of maximum length, so
+/// that is the first key that doesn't have it as a prefix.
+pub fn key_after(key: &Bytes) -> Option<Bytes> {
+    if key.len() < limits::key_bytes_max(key) {
+        Some([&key[..], &[0]].concat().into())
+    } else {
+        Span::end_of_prefix(key)
     }
 }

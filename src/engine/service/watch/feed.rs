@@ -19,18 +19,13 @@ const KEPT_PLACES: usize = 64;
 /// Selects the events of a watch.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// The keys to watch.
     pub span: Span,
-    /// Leave puts out.
     pub no_put: bool,
-    /// Leave deletions out.
     pub no_delete: bool,
-    /// Include previous versions.
     pub prev_kv: bool,
 }
 
 impl Filter {
-    /// Whether the filter accepts this kind of event.
     pub fn wants(&self, kind: EventKind) -> bool {
         #[cfg(madsim)]
         ringfence_probes::plant!(DeletionsForAll if kind == EventKind::Delete => return true);
@@ -40,7 +35,6 @@ impl Filter {
         }
     }
 
-    /// Whether the filter accepts this event.
     pub fn passes(&self, event: &Event) -> bool {
         self.wants(event.kind()) && self.span.contains(event.key())
     }
@@ -48,9 +42,10 @@ impl Filter {
 
 /// A watch's cursor and buffer, which the hub writes and the watch's stream reads.
 pub struct Feed {
-    id: u64,
+    /// Unique in the hub.
+    pub id: u64,
     number: u64,
-    filter: Filter,
+    pub filter: Filter,
     mailbox: Mailbox,
     position: Mutex<Position>,
 }
@@ -104,7 +99,6 @@ impl Position {
 }
 
 impl Feed {
-    /// Creates a feed whose next revision is `next`.
     pub fn new(id: u64, number: u64, filter: Filter, mailbox: Mailbox, next: Revision, live: bool) -> Self {
         let position = Position { next, live, waiting: VecDeque::new(), bytes: 0 };
         WATCHES.add_one();
@@ -112,21 +106,6 @@ impl Feed {
             WATCHES_BEHIND.add_one();
         }
         Self { id, number, filter, mailbox, position: Mutex::new(position) }
-    }
-
-    /// The feed's id, which is unique in the hub.
-    pub fn id(&self) -> u64 {
-        self.id
-    }
-
-    /// The watched keys.
-    pub fn span(&self) -> &Span {
-        &self.filter.span
-    }
-
-    /// The watch's filter.
-    pub fn filter(&self) -> &Filter {
-        &self.filter
     }
 
     /// Locks the cursor and the buffer.

@@ -15,7 +15,7 @@ use super::{
     feed::{Feed, Filter, change_bytes},
     index::Index,
     mailbox::Mailbox,
-    outbox::Budget,
+    outbox::{Budget, Outbox},
     probation::Probation,
     signals::{Signal, Signals},
 };
@@ -24,7 +24,6 @@ use super::{
 /// together hold about twice as much at most, however many clients have stopped reading.
 pub(super) const SWEEP_BYTES: usize = 32 << 20;
 
-/// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
     /// Start with the next change.
@@ -41,7 +40,7 @@ pub struct Hub {
     pub(crate) replica: Arc<Replica>,
     feeds: Mutex<Feeds>,
     pub(super) catch_up: Arc<CatchUp>,
-    pub(crate) budget: Arc<Budget>,
+    budget: Arc<Budget>,
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
@@ -74,7 +73,8 @@ impl Feeds {
             let has = |kind| own.events.iter().any(|event| event.kind() == kind);
             let kinds = [EventKind::Put, EventKind::Delete].map(|kind| has(kind).then_some(kind));
             self.buffered += bytes;
-            for feed in group.feeds().filter(|feed| kinds.iter().flatten().any(|kind| feed.filter().wants(*kind))) {
+            for feed in group.feeds.values().filter(|feed| kinds.iter().flatten().any(|kind| feed.filter.wants(*kind)))
+            {
                 self.buffered += size_of::<Arc<Change>>();
                 feed.push(own, bytes);
             }
@@ -86,7 +86,7 @@ impl Feeds {
 
     /// Sends to history each feed that still buffers a change from before the last sweep.
     fn sweep(&mut self, revision: Revision) {
-        for feed in self.index.all() {
+        for feed in self.index.all.values() {
             let mut position = feed.position();
             if position.waiting.front().is_some_and(|oldest| oldest.revision <= self.swept) {
                 position.fall_back();
@@ -112,6 +112,11 @@ impl Hub {
         });
         replica.observe(Arc::new(HubObserver(Arc::downgrade(&hub))));
         hub
+    }
+
+    /// Creates the outbox for one stream of watches, on this member's budget.
+    pub fn outbox(&self) -> Outbox {
+        Outbox::on(&self.budget)
     }
 
     /// Adds the feed of a new watch.
@@ -161,9 +166,8 @@ impl Hub {
         (u64::from(u32::MAX)..first).contains(&start).then(|| first - 1)
     }
 
-    /// How many watches there are.
     pub fn watches(&self) -> usize {
-        self.feeds.lock().index.len()
+        self.feeds.lock().index.all.len()
     }
 
     fn publish(&self, outcome: &Outcome) {
@@ -212,7 +216,7 @@ impl Hub {
 
     /// Wakes all watches and waiters, so that they check their permissions.
     fn rules_changed(&self) {
-        self.feeds.lock().index.all().for_each(|feed| feed.ready());
+        self.feeds.lock().index.all.values().for_each(|feed| feed.ready());
         self.claims.raise_all();
         self.queues.raise_all();
         self.queue_orders.raise_all();
@@ -223,7 +227,7 @@ impl Hub {
     fn replaced(&self, revision: Revision) {
         {
             let mut feeds = self.feeds.lock();
-            for feed in feeds.index.all() {
+            for feed in feeds.index.all.values() {
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::WATCHED_THROUGH_SNAPSHOT);
                 let mut position = feed.position();
@@ -300,16 +304,14 @@ impl Hub {
 struct HubObserver(std::sync::Weak<Hub>);
 
 impl Observer for HubObserver {
-    fn applied(&self, index: u64, outcome: &Outcome) {
+    fn applied(&self, _index: u64, outcome: &Outcome) {
         if let Some(hub) = self.0.upgrade() {
             #[cfg(madsim)]
             let published = hub.feeds.lock().published;
             hub.publish(outcome);
-            #[cfg(not(madsim))]
-            let _ = index;
             // A bug planted to test the simulation: publishes events that were never committed.
             #[cfg(madsim)]
-            ringfence_probes::plant!(UncommittedEvent if index == 0 => hub.feeds.lock().published = published);
+            ringfence_probes::plant!(UncommittedEvent if _index == 0 => hub.feeds.lock().published = published);
         }
     }
 

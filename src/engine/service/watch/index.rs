@@ -20,7 +20,7 @@ pub struct Index {
     /// The lengths of the stems, each with its number of feeds.
     lengths: BTreeMap<usize, usize>,
     /// All feeds, in the order in which they were added.
-    all: BTreeMap<u64, Arc<Feed>>,
+    pub all: BTreeMap<u64, Arc<Feed>>,
 }
 
 /// The feeds that watch the same span.
@@ -28,47 +28,41 @@ pub struct Group {
     /// The id of the group's first feed.
     id: u64,
     span: Span,
-    feeds: BTreeMap<u64, Arc<Feed>>,
+    /// In the order in which they were added.
+    pub feeds: BTreeMap<u64, Arc<Feed>>,
 }
 
 impl Group {
     fn new(feed: &Feed) -> Self {
-        Self { id: feed.id(), span: feed.span().clone(), feeds: BTreeMap::new() }
-    }
-
-    /// The feeds, in the order in which they were added.
-    pub fn feeds(&self) -> impl Iterator<Item = &Arc<Feed>> {
-        self.feeds.values()
+        Self { id: feed.id, span: feed.filter.span.clone(), feeds: BTreeMap::new() }
     }
 }
 
 impl Index {
-    /// Adds a feed under its span.
     pub fn add(&mut self, feed: &Arc<Feed>) {
-        let stem = stem(feed.span());
-        let group = if let Span::Key(_) = feed.span() {
+        let stem = stem(&feed.filter.span);
+        let group = if let Span::Key(_) = feed.filter.span {
             self.keys.entry(stem).or_insert_with(|| Group::new(feed))
         } else {
             *self.lengths.entry(stem.len()).or_default() += 1;
             let groups = self.stems.entry(stem).or_default();
-            let at = groups.iter().position(|group| group.span == *feed.span()).unwrap_or_else(|| {
+            let at = groups.iter().position(|group| group.span == feed.filter.span).unwrap_or_else(|| {
                 groups.push(Group::new(feed));
                 groups.len() - 1
             });
             &mut groups[at]
         };
-        group.feeds.insert(feed.id(), feed.clone());
-        self.all.insert(feed.id(), feed.clone());
+        group.feeds.insert(feed.id, feed.clone());
+        self.all.insert(feed.id, feed.clone());
     }
 
-    /// Removes a feed.
     pub fn remove(&mut self, feed: &Feed) {
-        if self.all.remove(&feed.id()).is_none() {
+        if self.all.remove(&feed.id).is_none() {
             return;
         }
-        let stem = stem(feed.span());
-        let is_left_empty = |group: &mut Group| group.feeds.remove(&feed.id()).is_some() && group.feeds.is_empty();
-        if let Span::Key(_) = feed.span() {
+        let stem = stem(&feed.filter.span);
+        let is_left_empty = |group: &mut Group| group.feeds.remove(&feed.id).is_some() && group.feeds.is_empty();
+        if let Span::Key(_) = feed.filter.span {
             if self.keys.get_mut(&stem).is_some_and(is_left_empty) {
                 self.keys.remove(&stem);
             }
@@ -115,16 +109,6 @@ impl Index {
         let stems = self.lengths.keys().map_while(|&length| key.get(..length));
         let wide = stems.filter_map(|stem| self.stems.get(stem)).flatten();
         self.keys.get(key).into_iter().chain(wide.filter(|group| group.span.contains(key)))
-    }
-
-    /// Returns all feeds, in the order in which they were added.
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Feed>> {
-        self.all.values()
-    }
-
-    /// How many feeds there are.
-    pub fn len(&self) -> usize {
-        self.all.len()
     }
 }
 

@@ -27,7 +27,6 @@ mod signals;
 mod tests;
 mod watching;
 
-pub(crate) use self::probation::Probation;
 pub use self::{
     backlog::{Backlog, Delivery, Portion, TooLarge, Wording},
     feed::{Filter, WATCH_BUFFER_BYTES_MAX},
@@ -38,3 +37,4 @@ pub use self::{
     signals::{Signal, Signals},
     watching::{End, Step, Watching},
 };
+pub(crate) use self::{catch_up::key_after, probation::Probation};

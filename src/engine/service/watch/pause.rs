@@ -17,7 +17,6 @@ pub struct Pause {
 }
 
 impl Default for Pause {
-    /// Starts without a pause.
     fn default() -> Self {
         Self { until: Instant::now() }
     }
@@ -50,7 +49,7 @@ impl Pause {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use tokio::time::advance;
 

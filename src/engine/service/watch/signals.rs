@@ -43,30 +43,21 @@ impl Signals {
         Signal { signals: self.clone(), name, cell, seen }
     }
 
-    /// Wakes the listeners of this name.
     pub fn raise(&self, name: &[u8]) {
         if let Some(cell) = self.cells.lock().get(name) {
             cell.raise();
         }
     }
 
-    /// Wakes all listeners.
     pub fn raise_all(&self) {
         self.cells.lock().values().for_each(|cell| cell.raise());
     }
 
-    /// How many names are listened to.
-    pub fn len(&self) -> usize {
-        self.cells.lock().len()
-    }
-
-    /// Whether no name has a listener.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.cells.lock().is_empty()
     }
 }
 
-/// A listener for one name.
 pub struct Signal {
     signals: Signals,
     name: Bytes,

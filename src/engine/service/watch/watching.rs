@@ -12,10 +12,8 @@ use super::{
     Begin, Hub, Mailbox, Outbox,
     catch_up::{Found, Snapping, Wanted},
     feed::{Feed, Filter, change_bytes},
-    outbox::MESSAGE_BYTES,
 };
 
-/// The next step of a watch.
 #[derive(Debug)]
 pub enum Step {
     /// The watch has nothing to send now. It is queued in the mailbox when it has work again.
@@ -28,15 +26,12 @@ pub enum Step {
         /// The state's revision. A part with a higher revision than the previous part restarts the
         /// snapshot.
         revision: Revision,
-        /// The keys of this part, in order.
         keys: Vec<KeyVersion>,
-        /// Whether this is the last part.
         complete: bool,
     },
     /// Whole revisions, oldest first. Each has at least one event for this watch, which
     /// [`Watching::select`] picks out.
     Events(Vec<Arc<Change>>),
-    /// The watch is over.
     Over(End),
 }
 
@@ -44,20 +39,11 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// The watch's start revision was compacted.
-    Compacted {
-        /// The newest compacted revision.
-        compacted: Revision,
-    },
+    Compacted { compacted: Revision },
     /// The watch fell behind, and its next revision was compacted meanwhile.
-    Slow {
-        /// The newest compacted revision.
-        compacted: Revision,
-    },
+    Slow { compacted: Revision },
     /// The watch's next revision is too large to send.
-    TooLarge {
-        /// The revision.
-        revision: Revision,
-    },
+    TooLarge { revision: Revision },
     /// The access rules no longer allow the watch.
     Forbidden,
 }
@@ -118,19 +104,17 @@ impl Watching {
         self.snapping.is_some()
     }
 
-    /// The watch's filter.
     pub fn filter(&self) -> &Filter {
-        self.feed.filter()
+        &self.feed.filter
     }
 
-    /// Whether the watch's events include previous versions.
     pub fn wants_prev(&self) -> bool {
-        self.feed.filter().prev_kv
+        self.feed.filter.prev_kv
     }
 
     /// The events of a change that are for this watch, in order.
     pub fn select<'a>(&'a self, change: &'a Change) -> impl Iterator<Item = &'a Event> {
-        change.events.iter().filter(|event| self.feed.filter().passes(event))
+        change.events.iter().filter(|event| self.feed.filter.passes(event))
     }
 
     /// Handles a revision that is too large to send. A watch that began with a snapshot gets a new
@@ -144,22 +128,9 @@ impl Watching {
         None
     }
 
-    /// Whether the next step reads from the state instead of from the buffer. Reading the state may
-    /// be expensive.
-    pub fn is_behind(&self) -> bool {
-        self.snapping.is_some() || !self.feed.position().live
-    }
-
-    /// Takes the next step on this thread, outside the budget for messages. If another step may
-    /// follow, queues the watch in the mailbox again.
-    pub fn step(&mut self) -> Step {
-        let found = self.look(MESSAGE_BYTES).unwrap_or_else(|| self.hub.catch_up.read(&self.wanted(MESSAGE_BYTES)));
-        self.take(found)
-    }
-
-    /// Takes a step like [`Watching::step`], but reads the state on another thread, and waits until
-    /// `outbox` has room for the message. Cancelling it loses the watch's turn, but no event.
-    pub(crate) async fn step_into(&mut self, outbox: &Outbox) -> Step {
+    /// Takes the next step, once `outbox` has room for the message. If another step may follow,
+    /// queues the watch in the mailbox again. Cancelling it loses the watch's turn, but no event.
+    pub async fn step(&mut self, outbox: &Outbox) -> Step {
         loop {
             let bytes_max = outbox.message_bytes();
             let found = match self.look(bytes_max) {
@@ -193,7 +164,7 @@ impl Watching {
             return None;
         }
         let founded = self.hub.founded_after(from).map(Found::Compacted);
-        founded.or_else(|| self.hub.catch_up.glance(self.feed.span(), from))
+        founded.or_else(|| self.hub.catch_up.glance(&self.feed.filter.span, from))
     }
 
     fn wanted(&self, bytes_max: usize) -> Wanted {
@@ -209,7 +180,10 @@ impl Watching {
             Found::Buffered(changes) => {
                 is_drained = self.feed.position().pass(&changes);
                 #[cfg(madsim)]
-                let changes = doubled_by_mistake(changes);
+                let changes = match ringfence_probes::plant!(ChangeSentTwice) {
+                    true => changes.into_iter().flat_map(|change| [change.clone(), change]).collect(),
+                    false => changes,
+                };
                 Step::Events(changes)
             }
             Found::History { changes, upto } => self.passed(changes, upto),
@@ -266,11 +240,4 @@ impl Drop for Watching {
     fn drop(&mut self) {
         self.hub.remove(&self.feed);
     }
-}
-
-/// A bug planted to test the simulation: sends each buffered change twice.
-#[cfg(madsim)]
-fn doubled_by_mistake(changes: Vec<Arc<Change>>) -> Vec<Arc<Change>> {
-    let copies = if ringfence_probes::plant!(ChangeSentTwice) { 2 } else { 1 };
-    changes.into_iter().flat_map(|change| std::iter::repeat_n(change, copies)).collect()
 }

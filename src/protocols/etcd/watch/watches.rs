@@ -118,7 +118,7 @@ impl Watches {
             if let Some(response) = self.progress() {
                 return Some(Ok(response));
             }
-            if self.requests.is_none() && self.open.is_empty() {
+            if self.requests.is_none() && self.open.watches.is_empty() {
                 return None;
             }
             let request = async {
@@ -145,7 +145,7 @@ impl Watches {
                 () = self.open.ready() => self.take().await,
                 () = sleep_until(self.progress_at) => {
                     self.progress_at = Instant::now() + PROGRESS_EVERY;
-                    let quiet = self.open.iter_mut().filter_map(|(number, open)| {
+                    let quiet = self.open.watches.iter_mut().filter_map(|(&number, open)| {
                         let got_events = std::mem::take(&mut open.own.got_events);
                         (open.own.wanted && !got_events).then_some(number)
                     });
@@ -192,12 +192,13 @@ impl Watches {
                 }),
             }),
             WatchAction::CancelRequest(pb::WatchCancelRequest { watch_id }) => {
-                self.open.end(watch_id.cast_unsigned())?;
+                self.open.watches.remove(&watch_id.cast_unsigned())?;
                 Some(Ok(pb::WatchResponse { canceled: true, ..self.response_now(watch_id) }))
             }
             WatchAction::ProgressRequest(_) => {
-                self.open.await_own_writes().await;
-                self.all_asked = !self.open.is_empty();
+                // A member that stops ends the stream instead.
+                self.open.await_own_writes().await.ok()?;
+                self.all_asked = !self.open.watches.is_empty();
                 None
             }
         }
@@ -218,7 +219,7 @@ impl Watches {
         let span = span(create.key, create.range_end).ok_or("mvcc: watcher range is empty")?;
         let filter = Filter { span, no_put, no_delete, prev_kv: create.prev_kv };
         let id = self.id(create.watch_id).ok_or("mvcc: duplicate watch ID provided on the WatchStream")?;
-        if self.open.len() >= WATCHES_MAX {
+        if self.open.watches.len() >= WATCHES_MAX {
             return Err(Refused::ForGood(text(TOO_MANY_REQUESTS)));
         }
         if begin == Begin::Next {
@@ -240,9 +241,9 @@ impl Watches {
     /// `None` if the chosen id is taken.
     fn id(&mut self, named: i64) -> Option<i64> {
         if named != 0 {
-            return (!self.open.contains(named.cast_unsigned())).then_some(named);
+            return (!self.open.watches.contains_key(&named.cast_unsigned())).then_some(named);
         }
-        while self.open.contains(self.next_id.cast_unsigned()) {
+        while self.open.watches.contains_key(&self.next_id.cast_unsigned()) {
             self.next_id += 1;
         }
         self.next_id += 1;
@@ -261,7 +262,7 @@ impl Watches {
     }
 
     fn events(&mut self, number: u64, events: Vec<mvccpb::Event>, more: bool) -> Option<pb::WatchResponse> {
-        self.open.get_mut(number)?.own.got_events = true;
+        self.open.watches.get_mut(&number)?.own.got_events = true;
         let revision = events.last()?.kv.as_ref()?.mod_revision.cast_unsigned();
         Some(pb::WatchResponse { events, fragment: more, ..self.response(number.cast_signed(), revision) })
     }
@@ -287,7 +288,7 @@ impl Watches {
         };
         if let Some((changed, up_to)) = missed {
             let (filter, begin) = (open.filter().clone(), Begin::At(up_to + 1));
-            if self.open.begin(number, filter, begin, open.delivery(), open.own).await.is_ok() {
+            if self.open.begin(number, filter, begin, open.delivery, open.own).await.is_ok() {
                 return self.events(number, changed.into_iter().map(change).collect(), false);
             }
         }

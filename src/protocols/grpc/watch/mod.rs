@@ -215,7 +215,7 @@ impl Session {
         if let Some(answer) = self.owed_progress() {
             return ControlFlow::Continue(Some(answer));
         }
-        if self.requests.is_none() && self.open.is_empty() {
+        if self.requests.is_none() && self.open.watches.is_empty() {
             return ControlFlow::Break(None);
         }
         let due = self.timers.first().map(|(time, _)| *time);
@@ -252,13 +252,13 @@ impl Session {
                 })
             }
             Some(watch_request::Request::Cancel(v1::WatchCancel { watch_id })) => {
-                let open = self.open.end(watch_id)?;
+                let open = self.open.watches.remove(&watch_id)?;
                 self.timers.remove(&(open.own.timer, watch_id));
                 let canceled = canceled(Reason::Requested, "", open.resume_revision());
                 Some(self.answer(watch_id, Answer::Canceled(canceled)))
             }
             Some(watch_request::Request::Progress(_)) => {
-                self.owed = self.open.iter().map(|(id, _)| id).collect();
+                self.owed = self.open.watches.keys().copied().collect();
                 None
             }
             // The request is of a kind that only a newer version knows.
@@ -300,10 +300,10 @@ impl Session {
         if id == 0 {
             return Err("watch_id must not be 0".to_owned());
         }
-        if self.open.contains(id) {
+        if self.open.watches.contains_key(&id) {
             return Err(format!("watch {id} is open already; the existing watch continues"));
         }
-        if self.open.len() >= WATCHES_MAX {
+        if self.open.watches.len() >= WATCHES_MAX {
             return Err(format!(
                 "{WATCHES_MAX} watches are open on this stream, which is the limit; open another stream"
             ));
@@ -344,7 +344,7 @@ impl Session {
                 return Some(self.answer(id, Answer::Canceled(over(end, open.resume_revision()))));
             }
         };
-        self.open.get_mut(id)?.own.restart();
+        self.open.watches.get_mut(&id)?.own.restart();
         Some(self.answer(id, answer))
     }
 
@@ -362,16 +362,16 @@ impl Session {
     /// Handles the earliest timer. Returns its watch's progress message, if that is due.
     fn due_progress(&mut self) -> Option<v1::WatchResponse> {
         let (_, id) = self.timers.pop_first()?;
-        let is_due = self.open.get_mut(id)?.own.due <= Instant::now();
+        let is_due = self.open.watches.get_mut(&id)?.own.due <= Instant::now();
         let answer = if is_due { self.progress(id) } else { None };
-        let own = &mut self.open.get_mut(id)?.own;
+        let own = &mut self.open.watches.get_mut(&id)?.own;
         own.timer = own.due;
         self.timers.insert((own.timer, id));
         answer
     }
 
     fn progress(&mut self, id: u64) -> Option<v1::WatchResponse> {
-        let open = self.open.get_mut(id)?;
+        let open = self.open.watches.get_mut(&id)?;
         open.own.restart();
         let revision = open.progress()?;
         Some(self.answer(id, Answer::Progress(v1::WatchProgress { revision })))
@@ -384,12 +384,12 @@ impl Session {
     /// Cancels every watch, and returns the cancellation messages, followed by the stream's final
     /// status.
     fn farewell(&mut self, why: &str) -> VecDeque<Sent> {
-        let words = self.open.iter().map(|(id, open)| {
+        let words = self.open.watches.iter().map(|(&id, open)| {
             let canceled = canceled(Reason::Unavailable, why, open.resume_revision());
             Ok(self.answer(id, Answer::Canceled(canceled)))
         });
         let words = words.chain([Err(errors::stopping())]).collect();
-        self.open.clear();
+        self.open.watches.clear();
         words
     }
 }

@@ -52,8 +52,9 @@ impl Fixture {
     /// Returns all messages of a watch that starts at revision `from`.
     fn messages(&self, from: Revision, prev_kv: bool, delivery: Delivery) -> Result<Vec<v1::WatchEvents>, TooLarge> {
         let (mut watching, mut backlog, mut messages) = (self.watch(from, prev_kv), Backlog::default(), Vec::new());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         loop {
-            match watching.step() {
+            match runtime.block_on(watching.step(&self.hub.outbox())) {
                 Step::Events(changes) => backlog.add(changes),
                 Step::Again => {}
                 _ => return Ok(messages),

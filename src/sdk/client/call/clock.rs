@@ -65,10 +65,14 @@ fn since_boot() -> Duration {
     Duration::ZERO
 }
 
-/// Reports to the simulation that the renewal sent at `sent` was acknowledged.
+/// Reports to the simulation that the renewal sent at `sent` was acknowledged, and that the lease
+/// now has this time `left`.
 #[cfg(madsim)]
-pub(crate) fn report_renewal(session: u64, ttl: Duration, sent: Moment) {
-    let now = madsim::time::TimeHandle::current().elapsed();
-    let sent = now.saturating_sub(sent.instant.elapsed());
-    ringfence_probes::hooks::renewed(session, ttl, u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX));
+pub(crate) fn report_renewal(session: u64, ttl: Duration, sent: Moment, left: Duration) {
+    let then = madsim::time::TimeHandle::current().elapsed().saturating_sub(sent.instant.elapsed());
+    let sent_ns = u64::try_from(then.as_nanos()).unwrap_or(u64::MAX);
+    ringfence_probes::hooks::renewed(session, ttl, sent_ns);
+    if !left.is_zero() {
+        ringfence_probes::hooks::trusted(session, ttl, sent_ns, Moment::now().after(left).left(sent));
+    }
 }

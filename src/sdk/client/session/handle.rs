@@ -116,7 +116,7 @@ impl Client {
         let ttl = Duration::from_millis(ttl_ms);
         let lease = Arc::new(Lease::new(id, ttl, sent));
         #[cfg(madsim)]
-        crate::call::report_renewal(id, ttl, sent);
+        crate::call::report_renewal(id, ttl, sent, lease.remaining());
         let session = Session {
             inner: Arc::new(Inner {
                 client: self.clone(),

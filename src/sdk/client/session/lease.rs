@@ -50,6 +50,8 @@ pub(crate) fn renewal_period(ttl: Duration) -> Duration {
 
 /// Returns when a lease ends, given that its last acknowledged renewal was sent at `sent`.
 fn lease_end(sent: Moment, ttl: Duration) -> Moment {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(NoDriftAllowance => return sent.after(ttl));
     sent.after(ttl.saturating_sub(drift_allowance(ttl)))
 }
 

@@ -369,7 +369,7 @@ impl Renewer {
                 }
                 entry.lease.renewed(sent);
                 #[cfg(madsim)]
-                crate::call::report_renewal(renewal.session_id, entry.lease.ttl, asked);
+                crate::call::report_renewal(renewal.session_id, entry.lease.ttl, asked, entry.lease.remaining());
                 for (_, waiter) in entry.waiting.extract_if(.., |(before, _)| *before < answer.request) {
                     let _ = waiter.send(());
                 }

@@ -11,9 +11,12 @@ use ringfence_consensus::Leadership;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
 use ringfence_service::{
-    Callers, Headers, Member, Service,
+    Callers, Member, Service,
     account::{Account, AccountSlot},
     forwarded::Forwarded,
+    history::History,
+    holding::Holding,
+    identity::Identities,
     levels,
     members::Members,
     proposer::Proposer,
@@ -27,8 +30,7 @@ use ringfence_service::{
 #[cfg(not(madsim))]
 use ringfence_service::{
     audit::{Claims, Trail},
-    history::{self, History},
-    holding::Holding,
+    history,
 };
 use tokio::time::{Instant, timeout};
 
@@ -231,14 +233,14 @@ impl Server {
         #[cfg(not(madsim))]
         proposer.log_slower_than_ms(settings.slow_request_ms);
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
-        #[cfg(not(madsim))]
         Holding::follow(&replica, proposer.consensus());
-        let reader = Reader::new(replica.clone(), &proposer, stopping.clone());
-        let forwarded = Forwarded::new(proposer.clone(), reader.clone(), slot.clone());
-        #[cfg(not(madsim))]
-        let history = History::follow(&replica);
-        #[cfg(not(madsim))]
-        let forwarded = forwarded.with_history(history.clone());
+        let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
+        let forwarded = Forwarded {
+            proposer: proposer.clone(),
+            reader: reader.clone(),
+            account: slot.clone(),
+            history: history.clone(),
+        };
         let joins = settings.join || settings.members.is_empty();
         let node_settings = NodeSettings { joins, ..settings.node.clone() };
         let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
@@ -270,19 +272,15 @@ impl Server {
             spawn(raise);
         }
 
-        let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());
-        let member = Member::new(proposer.clone(), reader, hub, headers, stopping.clone());
-        #[cfg(not(madsim))]
-        let member = member.with_history(history.clone());
+        let ids = (settings.node.cluster, settings.node.id);
+        let member = Member::new(ids, shared, proposer.clone(), reader, hub, history.clone());
         #[cfg(not(madsim))]
         spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
-        let callers = Callers::new(
-            member,
-            bounds,
-            trail,
-            #[cfg(not(madsim))]
-            ringfence_service::identity::Identities::new(jwt, settings.data_dir()),
-        );
+        #[cfg(not(madsim))]
+        let identities = Identities::new(jwt, settings.data_dir());
+        #[cfg(madsim)]
+        let identities = Identities::default();
+        let callers = Callers::new(member, bounds, trail, identities);
         let members = Members::new(account);
         let zookeeper = ringfence_zookeeper::Frontend::new(
             settings.zookeeper.clone(),

@@ -11,7 +11,7 @@ mod following;
 mod handover;
 mod leading;
 mod step;
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};

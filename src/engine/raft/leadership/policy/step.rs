@@ -39,7 +39,6 @@ pub struct Own {
     pub disk: Disk,
 }
 
-/// The state of this member's disk.
 #[derive(Clone, Copy, Default)]
 pub struct Disk {
     pub is_full: bool,
@@ -95,7 +94,6 @@ pub struct Decisions {
     pub next: Option<Duration>,
 }
 
-/// The inputs of one step.
 #[derive(Clone, Copy)]
 pub struct Step<'a> {
     pub now: Instant,

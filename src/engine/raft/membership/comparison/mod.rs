@@ -32,9 +32,8 @@ use ringfence_proto::peer as pb;
 use ringfence_replica::Replica;
 
 use self::verdict::Finding;
-use super::{participation::Stage, sender_check::Admission};
+use super::{participation::Stage, parts::Parts, sender_check::Admission};
 use crate::{
-    admin::Administrator,
     alarms::{alarm, named},
     handle::leading_term,
     majority::has_majorities,
@@ -51,15 +50,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum time for which a quarantined leader tries to hand leadership over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Compares this member's state hash with those of the other members. Clones share their state.
-#[derive(Clone)]
+/// Compares this member's state hash with those of the other members.
 pub struct Comparison {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    administrator: Administrator,
-    admission: Admission,
+    parts: Arc<Parts>,
     replica: Arc<Replica>,
     checkpoints: Checkpoints,
     /// Whether this member has compared its state at least once since it started and caught up.
@@ -82,67 +75,60 @@ struct View {
 impl Comparison {
     /// Creates the comparison. If this member was quarantined in an earlier run, raises the
     /// quarantine alarm again.
-    pub fn new(
-        administrator: Administrator,
-        admission: Admission,
-        replica: Arc<Replica>,
-        checkpoints: Checkpoints,
-    ) -> Self {
+    pub fn new(parts: Arc<Parts>, replica: Arc<Replica>, checkpoints: Checkpoints) -> Self {
+        let admission = &parts.admission;
         let since = admission.participation.quarantined_since();
         if let Some(since) = since {
             let alarm = quarantine_alarm(admission.node, "the majority", since);
             let message = admission.participation.quarantine_reason().unwrap_or(alarm.message);
             admission.alarms.raise(admission.node, Alarm { message, ..alarm });
         }
-        let inner = Inner {
-            administrator,
-            admission,
+        Self {
+            parts,
             replica,
             checkpoints,
             has_compared: false.into(),
             differs: since.is_some().into(),
             quarantined: since.is_some().into(),
             have_run: Mutex::default(),
-        };
-        Self { inner: Arc::new(inner) }
+        }
     }
 
     /// Runs comparisons until the member stops, and calls `after_each` after each comparison.
-    pub async fn run(self, after_each: impl Fn() + Send) {
+    pub async fn run(self: Arc<Self>, after_each: impl Fn() + Send) {
         loop {
             let compared = async {
                 self.compare(false).await;
                 after_each();
                 Runtime::sleep(COMPARE_EVERY).await;
             };
-            let Some(()) = self.inner.administrator.stopping.run(compared).await else { return };
+            let Some(()) = self.parts.stopping.run(compared).await else { return };
         }
     }
 
     /// Whether this member may answer a linearizable read at `index`. The first read after the
     /// member starts waits for a comparison.
-    pub async fn allows_read(&self, index: u64) -> bool {
-        if !self.inner.has_compared.load(Ordering::Acquire) {
+    pub async fn allows_read(self: &Arc<Self>, index: u64) -> bool {
+        if !self.has_compared.load(Ordering::Acquire) {
             // Compare in a separate task, so that cancelling the read can't interrupt this member
             // while it enters quarantine.
             let _ = Runtime::spawn(self.clone().compare_at(index)).await;
         }
-        self.inner.has_compared.load(Ordering::Acquire) && !self.differs()
+        self.has_compared.load(Ordering::Acquire) && !self.differs()
     }
 
     /// Whether this member's state differs from the leader's, or the member is quarantined.
     pub fn differs(&self) -> bool {
-        self.inner.differs.load(Ordering::Acquire) || self.inner.admission.participation.stage() == Stage::Quarantined
+        self.differs.load(Ordering::Acquire) || self.parts.participation.stage() == Stage::Quarantined
     }
 
     /// Returns the members that have been seen taking part in Raft since this member started.
     pub fn have_run(&self) -> BTreeSet<u64> {
-        self.inner.have_run.lock().clone()
+        self.have_run.lock().clone()
     }
 
-    /// Answers another member's request for this member's hash.
     pub async fn answer(&self, sender: &pb::Sender, index: u64) -> pb::CompareResponse {
-        let Inner { admission, checkpoints, .. } = &*self.inner;
+        let (admission, checkpoints) = (&self.parts.admission, &self.checkpoints);
         let instance = admission.instance.get();
         if admission.other_instance(sender.node, sender.instance).is_some() {
             return pb::CompareResponse { instance, ..pb::CompareResponse::default() };
@@ -158,14 +144,13 @@ impl Comparison {
     /// another member has applied. A leader that a majority still confirms must have every
     /// committed entry, so a true result means that the two members' histories have diverged.
     async fn leads_without(&self, index: u64) -> bool {
-        let raft = &self.inner.administrator.raft;
+        let raft = &self.parts.raft;
         let leads = leading_term(raft).is_some();
         let last = raft.data_metrics().borrow_watched().last_log;
         if !leads || last.is_some_and(|last| last.index >= index) {
             return false;
         }
-        let confirmed =
-            async { Unconfirmed::take(raft).await?.confirm(&self.inner.administrator.pool, ANSWER_TIMEOUT).await };
+        let confirmed = async { Unconfirmed::take(raft).await?.confirm(&self.parts.pool, ANSWER_TIMEOUT).await };
         if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(()))) {
             return false;
         }
@@ -174,20 +159,20 @@ impl Comparison {
         matches!(last, Ok(Some(last)) if last < index)
     }
 
-    async fn compare_at(self, index: u64) {
-        let caught_up = Runtime::timeout(ANSWER_TIMEOUT, self.inner.replica.wait_applied(index)).await;
+    async fn compare_at(self: Arc<Self>, index: u64) {
+        let caught_up = Runtime::timeout(ANSWER_TIMEOUT, self.replica.wait_applied(index)).await;
         if caught_up.is_ok() {
             self.compare(true).await;
-            self.inner.has_compared.store(true, Ordering::Release);
+            self.has_compared.store(true, Ordering::Release);
         }
     }
 
     /// Compares this member's state once with that of every other member. If `is_urgent` is true,
     /// stops as soon as the leader and a majority agree with this member.
     async fn compare(&self, is_urgent: bool) {
-        let own = self.inner.admission.node;
-        let Some(applied) = self.inner.checkpoints.up_to(u64::MAX).map(|newest| newest.index) else { return };
-        if self.inner.admission.participation.stage() != Stage::TakesPart {
+        let own = self.parts.admission.node;
+        let Some(applied) = self.checkpoints.up_to(u64::MAX).map(|newest| newest.index) else { return };
+        if self.parts.participation.stage() != Stage::TakesPart {
             return;
         }
         let view = self.view();
@@ -203,7 +188,7 @@ impl Comparison {
             if view.leader == Some(id) {
                 // Two logs can differ only in entries that leave the state unchanged. The hashes
                 // are then equal, but this member can never accept the leader's entries.
-                if matches!(finding, Finding::Same(_)) && self.inner.admission.foreign_history.is_committed() {
+                if matches!(finding, Finding::Same(_)) && self.parts.admission.foreign_history.is_committed() {
                     return self.quarantine("the majority").await;
                 }
                 self.note_leader(id, finding).await;
@@ -221,7 +206,7 @@ impl Comparison {
     }
 
     fn view(&self) -> View {
-        let metrics = self.inner.administrator.raft.server_metrics();
+        let metrics = self.parts.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id);
         View {
@@ -240,11 +225,11 @@ impl Comparison {
         index: u64,
     ) -> FuturesUnordered<futures::future::BoxFuture<'a, (u64, Option<pb::CompareResponse>)>> {
         let ask_one = move |id: u64| async move {
-            let (pool, address) = (&self.inner.administrator.pool, view.others.get(&id)?);
+            let (pool, address) = (&self.parts.pool, view.others.get(&id)?);
             let answer = Forwarder { pool, to: id, address, deadline: ANSWER_TIMEOUT }.compare(index).await?;
-            let is_ours = self.inner.admission.other_instance(id, answer.instance).is_none();
+            let is_ours = self.parts.admission.other_instance(id, answer.instance).is_none();
             (is_ours && answer.stage == i32::from(pb::Stage::TakesPart)).then(|| {
-                self.inner.have_run.lock().insert(id);
+                self.have_run.lock().insert(id);
                 answer
             })
         };
@@ -253,7 +238,7 @@ impl Comparison {
 
     fn finding(&self, answer: &pb::CompareResponse) -> Option<Finding> {
         let pb::Checkpoint { index, hash } = answer.checkpoint?;
-        Some(match self.inner.checkpoints.at(index) {
+        Some(match self.checkpoints.at(index) {
             _ if answer.leads_without_it => Finding::LeadsWithout(index),
             Some(own) if own == hash => Finding::Same(index),
             Some(_) => Finding::Differs(index),
@@ -275,7 +260,7 @@ impl Comparison {
                 let checkpoint = answer.and_then(|answer| answer.checkpoint).filter(|found| found.index == index);
                 hashes.extend(checkpoint.map(|checkpoint| (id, checkpoint.hash)));
             }
-            let own = self.inner.checkpoints.at(index);
+            let own = self.checkpoints.at(index);
             if let Some(majority) = verdict::outvoted_by(&view.voters, findings, own, &hashes) {
                 return Some(majority);
             }
@@ -284,12 +269,12 @@ impl Comparison {
     }
 
     async fn note_leader(&self, leader: u64, finding: Finding) {
-        let Admission { node, alarms, .. } = &self.inner.admission;
-        let quarantined = self.inner.quarantined.lock().await;
+        let Admission { node, alarms, .. } = &self.parts.admission;
+        let quarantined = self.quarantined.lock().await;
         if *quarantined || matches!(finding, Finding::Behind(_)) {
             return;
         }
-        self.inner.differs.store(finding.is_difference(), Ordering::Release);
+        self.differs.store(finding.is_difference(), Ordering::Release);
         if !finding.is_difference() {
             return alarms.clear(AlarmKind::Differs, *node);
         }
@@ -302,19 +287,18 @@ impl Comparison {
     }
 
     async fn quarantine(&self, majority: &str) {
-        let Inner { administrator, admission: Admission { node, alarms, participation, .. }, .. } = &*self.inner;
-        let mut quarantined = self.inner.quarantined.lock().await;
+        let Parts { administrator, admission: Admission { node, alarms, .. }, participation, .. } = &*self.parts;
+        let mut quarantined = self.quarantined.lock().await;
         if std::mem::replace(&mut *quarantined, true) {
             return;
         }
-        self.inner.differs.store(true, Ordering::Release);
+        self.differs.store(true, Ordering::Release);
         let alarm = quarantine_alarm(*node, majority, SystemTime::now());
         alarms.raise(*node, alarm.clone());
         alarms.clear(AlarmKind::Differs, *node);
         if administrator.expect_leader().is_ok() {
-            let _ =
-                Runtime::timeout(HANDOVER_TIMEOUT, administrator.give_away(HANDOVER_TIMEOUT, pb::Motive::Quarantined))
-                    .await;
+            let giving = administrator.give_away(HANDOVER_TIMEOUT, pb::Motive::Quarantined);
+            let _ = Runtime::timeout(HANDOVER_TIMEOUT, giving).await;
         }
         if let Err(error) = participation.quarantine(alarm.since).await {
             tracing::error!(%error, "the quarantine can't be stored; the member compares its state again after a restart");

@@ -6,10 +6,8 @@ use ringfence_proto::{peer::Standing, storage::Origin};
 
 use crate::membership::participation::{Stage, stage_of};
 
-/// A restored member's next step.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Found the cluster.
     Found,
     /// Found it if the silent members stay silent.
     FoundLater,

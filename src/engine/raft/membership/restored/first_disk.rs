@@ -15,7 +15,6 @@ use std::{
     sync::Arc,
 };
 
-use prost::Message;
 use ringfence_consensus::Member;
 use ringfence_core::{State, levels::file_format, query::Stats, snapshot::Record};
 use ringfence_proto::storage::{BackupHeader, Identity, Origin};
@@ -23,7 +22,7 @@ use ringfence_proto::storage::{BackupHeader, Identity, Origin};
 use crate::{
     codec,
     storage::{
-        backends::{LogEngine, Mark, Write},
+        backends::{LogEngine, Mark},
         identity::random_id,
         log_store::record,
         snapshots::{Snapshots, files::Files},
@@ -55,13 +54,10 @@ pub fn origin(file: &str, header: &BackupHeader, saved: &State) -> Origin {
 
 /// The contents of a restored member's disk.
 pub struct FirstDisk<'a> {
-    /// The new cluster's id.
     pub cluster: u64,
-    /// The member that gets the disk.
     pub member: &'a Member,
     /// The new cluster's other members.
     pub others: &'a [Member],
-    /// The backup.
     pub origin: Origin,
     /// The new cluster's first state.
     pub state: &'a State,
@@ -69,9 +65,6 @@ pub struct FirstDisk<'a> {
 
 impl FirstDisk<'_> {
     /// Writes the contents to an empty simulated disk.
-    ///
-    /// # Errors
-    /// If the disk fails or is full.
     #[cfg(madsim)]
     pub fn write_simulated(self, disk: &crate::MemoryDisk) -> io::Result<()> {
         self.write(Arc::new(disk.open()), &disk.open())
@@ -108,16 +101,12 @@ impl FirstDisk<'_> {
             true => Identity { takes_part: true, origin: None, ..identity },
             false => identity,
         };
-        let place = codec::log_id_to(&first).encode_to_vec();
-        let vote = codec::vote_to(&Vote::new_committed(FIRST, own.id)).encode_to_vec();
-        let marks = [
-            (Mark::Identity, identity.encode_to_vec()),
-            (Mark::Vote, vote),
-            (Mark::Committed, place.clone()),
-            (Mark::Purged, place),
-        ];
-        let marks = marks.map(|(mark, value)| Write::Mark { mark, value: record::seal_mark(mark, &value) });
-        engine.write(&marks)?;
+        engine.write(&[
+            record::mark(Mark::Identity, &identity),
+            record::mark(Mark::Vote, &codec::vote_to(&Vote::new_committed(FIRST, own.id))),
+            record::mark(Mark::Committed, &codec::log_id_to(&first)),
+            record::mark(Mark::Purged, &codec::log_id_to(&first)),
+        ])?;
         engine.sync()
     }
 }

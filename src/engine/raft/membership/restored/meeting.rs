@@ -18,11 +18,8 @@ use ringfence_proto::{peer::Standing, storage::Origin};
 
 use super::choice::{self, Next};
 use crate::{
-    admin::Administrator,
     alarms::named,
-    leadership::eligibility::Eligibility,
-    membership::{participation::Stage, sender_check::Admission},
-    network::forward::Forwarder,
+    membership::{participation::Stage, parts::Parts, sender_check::Admission},
     runtime::Runtime,
     storage::identity::random_id,
 };
@@ -33,17 +30,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// as during any normal start.
 const QUIET_FOR: Duration = Duration::from_secs(5);
 
-/// Finds the other restored members. Clones share their state.
-#[derive(Clone)]
+/// Finds the other restored members.
 pub struct Meeting {
-    administrator: Administrator,
-    admission: Admission,
-    eligibility: Eligibility,
+    parts: Arc<Parts>,
     /// The initial members from the settings. A member with an empty disk knows only these.
-    founders: Arc<OnceLock<Vec<Member>>>,
-    /// How long this member waits for silent members before it founds the cluster.
-    listens: Duration,
-    known: Arc<Mutex<Known>>,
+    pub founders: OnceLock<Vec<Member>>,
+    known: Mutex<Known>,
 }
 
 #[derive(Default)]
@@ -55,18 +47,8 @@ struct Known {
 }
 
 impl Meeting {
-    pub fn new(
-        administrator: Administrator,
-        admission: Admission,
-        eligibility: Eligibility,
-        listens: Duration,
-    ) -> Self {
-        Self { administrator, admission, eligibility, founders: Arc::default(), listens, known: Arc::default() }
-    }
-
-    /// Stores the initial members from the settings.
-    pub fn set_founders(&self, founders: Vec<Member>) {
-        let _ = self.founders.set(founders);
+    pub fn new(parts: Arc<Parts>) -> Self {
+        Self { parts, founders: OnceLock::new(), known: Mutex::default() }
     }
 
     /// The initial members from the settings.
@@ -81,13 +63,13 @@ impl Meeting {
     }
 
     /// Runs until no second cluster can matter any more, or the node stops.
-    pub async fn run(self) {
+    pub async fn run(self: Arc<Self>) {
         // A failed write stops the node.
-        self.administrator.stopping.run(self.meet()).await;
+        self.parts.stopping.run(self.meet()).await;
     }
 
     async fn meet(&self) -> io::Result<()> {
-        let (participation, began) = (&self.admission.participation, Instant::now());
+        let (participation, began) = (&self.parts.participation, Instant::now());
         loop {
             match participation.stage() {
                 Stage::Blank | Stage::Founding => {}
@@ -99,13 +81,13 @@ impl Meeting {
                     self.found_or_wait(&self.ask_all().await, waited).await?;
                 }
                 Stage::TakesPart if participation.origin().is_none() || self.standing().has_most => {
-                    self.eligibility.allow_elections();
+                    self.parts.eligibility.allow_elections();
                     return Ok(());
                 }
                 Stage::TakesPart => {
                     self.ask_all().await;
                     if participation.stage() == Stage::TakesPart {
-                        self.eligibility.allow_elections();
+                        self.parts.eligibility.allow_elections();
                     }
                 }
             }
@@ -115,31 +97,27 @@ impl Meeting {
 
     /// The peer addresses of the other members that the restore or the configuration lists.
     fn others(&self) -> BTreeMap<u64, String> {
-        let listed = self.administrator.members().into_iter().chain(self.founders().iter().cloned());
-        listed
-            .filter(|member| member.id != self.admission.node)
-            .map(|member| (member.id, member.peer_address))
-            .collect()
+        let listed = self.parts.administrator.members().into_iter().chain(self.founders().iter().cloned());
+        let others = listed.filter(|member| member.id != self.parts.settings.id);
+        others.map(|member| (member.id, member.peer_address)).collect()
     }
 
     fn standing(&self) -> Standing {
-        let participation = &self.admission.participation;
+        let participation = &self.parts.participation;
         let founded = self.known.lock().founded.clone();
         let (stage, origin) = match participation.stage() {
             Stage::Restored if founded.is_some() => (Stage::TakesPart, founded),
             stage => (stage, participation.origin()),
         };
-        let voters = self.administrator.voters().len();
+        let voters = self.parts.administrator.voters().len();
         let has_most = 2 * voters > 1 + self.others().len();
         Standing { stage: stage.into(), origin, voters: voters as u64, has_most }
     }
 
     /// Calls all other members, and returns those that don't answer.
     async fn ask_all(&self) -> Vec<u64> {
-        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
         let ask = |(to, address): (u64, String)| async move {
-            let forwarder = Forwarder { pool, to, address: &address, deadline };
-            let Some(standing) = forwarder.meet(self.standing()).await else { return Some(to) };
+            let Some(standing) = self.parts.call(to, &address).meet(self.standing()).await else { return Some(to) };
             self.hear(to, standing);
             None
         };
@@ -148,11 +126,11 @@ impl Meeting {
 
     /// Notes another member's standing, and stops serving if its cluster takes precedence.
     fn hear(&self, other: u64, standing: Standing) {
-        let Admission { node, participation, .. } = &self.admission;
+        let Admission { node, participation, .. } = &self.parts.admission;
         // A learner doesn't judge, because its own promotion may be under way.
-        let votes = participation.stage() == Stage::TakesPart && self.administrator.voters().contains(node);
+        let votes = participation.stage() == Stage::TakesPart && self.parts.administrator.voters().contains(node);
         if let Some(own) = participation.origin().filter(|_| votes && choice::gives_way(&self.standing(), &standing)) {
-            self.admission.quarantine(&format!(
+            self.parts.admission.quarantine(&format!(
                 "its cluster was restored from {}, and member {other} serves another cluster of this name, which {}. This \
                  member stops serving, and the other cluster lacks the writes that it took. Stop it, move its data directory \
                  away as evidence, and start it again",
@@ -165,7 +143,7 @@ impl Meeting {
 
     /// Founds the cluster if that is this member's turn, and otherwise reports what it waits for.
     async fn found_or_wait(&self, silent: &[u64], waited: Duration) -> io::Result<()> {
-        let participation = &self.admission.participation;
+        let participation = &self.parts.participation;
         let _entering = participation.entering().await;
         let Some(own) = participation.origin().filter(|_| participation.stage() == Stage::Restored) else {
             return Ok(());
@@ -175,7 +153,7 @@ impl Meeting {
             return participation.set_origin(Some(origin)).await;
         }
         participation.found_restored(origin).await?;
-        self.eligibility.allow_elections();
+        self.parts.eligibility.allow_elections();
         tracing::info!(?silent, "this member has founded the restored cluster");
         Ok(())
     }
@@ -183,8 +161,8 @@ impl Meeting {
     /// Returns this member's new origin, and whether the member founds the cluster.
     fn decide(&self, own: Origin, silent: &[u64], waited: Duration) -> (Origin, bool) {
         let mut known = self.known.lock();
-        let sentence = match choice::next(self.admission.node, &own, &known.heard, silent.is_empty()) {
-            Next::FoundLater if waited < self.listens => None,
+        let sentence = match choice::next(self.parts.admission.node, &own, &known.heard, silent.is_empty()) {
+            Next::FoundLater if waited < self.parts.settings.listens_before_founding => None,
             Next::Found | Next::FoundLater => {
                 let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
                 let founded_wall_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
@@ -210,7 +188,7 @@ impl Meeting {
             )),
         };
         if let Some(sentence) = sentence {
-            self.admission.participation.set_waits_for(sentence);
+            self.parts.participation.set_waits_for(sentence);
         }
         let has_seen_cluster = own.has_seen_cluster || known.heard.values().any(choice::proves_cluster);
         (Origin { has_seen_cluster, ..own }, false)
@@ -219,8 +197,6 @@ impl Meeting {
 
 /// Completes a sentence about a member's cluster.
 fn source(standing: &Standing) -> String {
-    standing
-        .origin
-        .as_ref()
-        .map_or_else(|| "names no backup".to_owned(), |origin| format!("comes from {}", origin.name))
+    let origin = standing.origin.as_ref();
+    origin.map_or_else(|| "names no backup".to_owned(), |origin| format!("comes from {}", origin.name))
 }

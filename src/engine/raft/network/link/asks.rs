@@ -63,13 +63,8 @@ impl CallLink {
         Self { inner: Arc::new(Inner { port, tried: Mutex::default() }) }
     }
 
-    /// Tries to connect ahead of the next call.
-    pub async fn open(&self) {
-        let _ = self.opened().await;
-    }
-
     /// Returns the open link or dials a new one. Concurrent callers share one attempt.
-    async fn opened(&self) -> Dialled {
+    pub async fn opened(&self) -> Dialled {
         let dialling = {
             let mut tried = self.inner.tried.lock();
             match tried.as_ref().map(|(since, dialling)| (since, dialling, dialling.peek())) {
@@ -125,7 +120,6 @@ impl CallLink {
 /// Calls a member like [`PeerClient`], but over a link if the member supports links.
 #[derive(Clone)]
 pub struct CallClient {
-    /// The link to the member.
     pub call_link: CallLink,
     /// The gRPC fallback for a member without links.
     pub client: PeerClient<Channel>,
@@ -133,8 +127,7 @@ pub struct CallClient {
 
 /// Defines a method that calls the peer service over the link, and falls back to gRPC.
 macro_rules! on_links {
-    ($(#[$doc:meta])* $method:ident, $kind:ident, $request:ty, $answer:ty) => {
-        $(#[$doc])*
+    ($method:ident, $kind:ident, $request:ty, $answer:ty) => {
         pub async fn $method(&mut self, request: Request<$request>) -> Result<Response<$answer>, Status> {
             match self.call_link.ask(Ask::$kind(request.into_inner())).await {
                 Ok(Ok(Reply::$kind(answer))) => Ok(Response::new(answer)),
@@ -148,18 +141,9 @@ macro_rules! on_links {
 }
 
 impl CallClient {
-    on_links!(
-        /// Sends a heartbeat.
-        append, Append, pb::AppendRequest, pb::AppendResponse
-    );
-    on_links!(
-        /// Forwards writes to the leader.
-        propose, Propose, pb::ProposeRequest, pb::ProposeResponse
-    );
-    on_links!(
-        /// Asks the leader for a read index.
-        read_index, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse
-    );
+    on_links!(append, Append, pb::AppendRequest, pb::AppendResponse);
+    on_links!(propose, Propose, pb::ProposeRequest, pb::ProposeResponse);
+    on_links!(read_index, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse);
 }
 
 /// The calling side of a link. It runs until the connection closes, or the last sender for `calls`
@@ -169,7 +153,6 @@ struct CallerEnd {
     calls: mpsc::Receiver<Open>,
     /// The callers that wait for answers, by call number.
     in_flight: HashMap<u64, oneshot::Sender<Result<Reply, Status>>>,
-    /// The number of the last call.
     last: u64,
 }
 
@@ -214,7 +197,6 @@ impl CallerEnd {
     }
 }
 
-/// Logs how a link ended.
 fn log_end(ended: Result<(), Status>) {
     if let Err(error) = ended {
         tracing::debug!(%error, "a link for calls broke off");

@@ -22,7 +22,6 @@ use super::MESSAGE_BYTES_MAX;
 /// vanished machine would stay open for ever.
 pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 
-/// Returns the frame codec for peer messages.
 pub const fn frames<Sent, Come>() -> Frames<Sent, Come> {
     Frames::new(MESSAGE_BYTES_MAX)
 }

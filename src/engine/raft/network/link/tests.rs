@@ -3,6 +3,7 @@
 use futures::{FutureExt, SinkExt, StreamExt};
 use ringfence_link::{Kind, Port, preface};
 use ringfence_listen::limits::HANDSHAKE_TIMEOUT;
+use ringfence_proto::{peer::link_answer::Answer, storage};
 use tokio::{
     io::{DuplexStream, duplex},
     net::{TcpListener, TcpStream},
@@ -12,11 +13,12 @@ use tokio_util::codec::Framed;
 use super::*;
 use crate::network::pool::surely_not_sent;
 
+fn sender(number: u64) -> Option<pb::Sender> {
+    Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() })
+}
+
 fn request(number: u64) -> pb::AppendRequest {
-    pb::AppendRequest {
-        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() }),
-        ..pb::AppendRequest::default()
-    }
+    pb::AppendRequest { sender: sender(number), ..pb::AppendRequest::default() }
 }
 
 /// Returns the follower's end of a replication link.
@@ -24,13 +26,12 @@ fn member(wire: DuplexStream) -> Framed<DuplexStream, Frames<pb::LinkAnswer, pb:
     Framed::new(wire, frames())
 }
 
-fn answered(answer: pb::link_answer::Answer) -> pb::LinkAnswer {
+fn answered(answer: Answer) -> pb::LinkAnswer {
     pb::LinkAnswer { answer: Some(answer) }
 }
 
 #[tokio::test]
 async fn a_replication_link_delivers_all_requests_and_closes_cleanly() {
-    use pb::link_answer::Answer;
     // The buffer is smaller than a message, so both sides must run concurrently.
     let (leader, follower) = duplex(8);
     let mut follower = member(follower);
@@ -55,13 +56,12 @@ async fn a_replication_link_stays_open_until_its_last_answer() {
     assert!(answers.next().now_or_never().is_none());
     assert_eq!(follower.next().await.unwrap().unwrap(), request(1));
     assert!(follower.next().now_or_never().is_none(), "the leader closed its side");
-    follower.send(answered(pb::link_answer::Answer::Response(pb::AppendResponse::default()))).await.unwrap();
+    follower.send(answered(Answer::Response(pb::AppendResponse::default()))).await.unwrap();
     assert_eq!(answers.count().await, 1);
 }
 
 #[tokio::test]
 async fn a_replication_link_delivers_its_final_status_unchanged() {
-    use pb::link_answer::Answer;
     let (leader, follower) = duplex(1024);
     let mut follower = member(follower);
     let full = Status::resource_exhausted("the member's disk is full");
@@ -73,10 +73,7 @@ async fn a_replication_link_delivers_its_final_status_unchanged() {
 }
 
 fn read(number: u64) -> pb::ReadIndexRequest {
-    pb::ReadIndexRequest {
-        vote: None,
-        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() }),
-    }
+    pb::ReadIndexRequest { vote: None, sender: sender(number) }
 }
 
 /// The side of a call link that receives the calls.
@@ -174,13 +171,9 @@ async fn a_failed_call_keeps_its_status_and_an_oversized_call_fails_alone() {
     let mut called = taken(&listener).await;
     let call = called.next().await.unwrap().unwrap();
 
-    let request = ringfence_proto::storage::Request {
-        command: Some(ringfence_proto::storage::request::Command::Proclaim(ringfence_proto::storage::Proclaim {
-            value: vec![0; MESSAGE_BYTES_MAX].into(),
-            ..Default::default()
-        })),
-        ..Default::default()
-    };
+    let proclaim = storage::Proclaim { value: vec![0; MESSAGE_BYTES_MAX].into(), ..Default::default() };
+    let request =
+        storage::Request { command: Some(storage::request::Command::Proclaim(proclaim)), ..Default::default() };
     let large = pb::ProposeRequest { requests: vec![request], ..Default::default() };
     assert_eq!(call_client.propose(tonic::Request::new(large)).await.unwrap_err().code(), Code::OutOfRange);
 

@@ -50,11 +50,8 @@ pub const REVISION_JUMP: u64 = 1_000_000_000;
 /// Describes the new cluster that a restore founds.
 #[derive(Clone, Debug)]
 pub struct Founding {
-    /// The new cluster's id.
     pub cluster: u64,
-    /// The new cluster's name.
     pub cluster_name: String,
-    /// The member whose data directory is restored.
     pub founder: Member,
     /// The other members, which are promoted to voters automatically.
     pub others: Vec<Member>,
@@ -63,16 +60,13 @@ pub struct Founding {
     pub revision_jump: Option<u64>,
 }
 
-/// The summary of a restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// The backup's header.
     pub backup: BackupHeader,
     /// The revision that the new cluster begins with.
     pub revision: u64,
     /// The number of restored keys, including claims.
     pub keys: u64,
-    /// The number of restored sessions.
     pub sessions: u64,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
@@ -83,9 +77,6 @@ pub struct Restored {
 /// `file` is a Ringfence backup, or a snapshot that etcd's tools saved from a Ringfence or etcd
 /// cluster. `file` may be a pipe, and `-` means standard input. It may also be a stopped member's
 /// data directory, or a snapshot file from that directory.
-///
-/// # Errors
-/// See [`RestoreError`].
 pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Restored, RestoreError> {
     let input = open(file)?;
     let begun = Begun::in_directory(directory)?;

@@ -75,7 +75,6 @@ fn read_whole(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
     read().map_err(|error| unreadable(source.to_owned(), error))
 }
 
-/// Reads one snapshot file.
 pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
     let (cluster, _, state) = format::read_any(&mut input)?;
     found(cluster, 0, &input.get_ref().metadata()?, state)

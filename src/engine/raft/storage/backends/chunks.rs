@@ -25,11 +25,10 @@ impl Joined {
     ///
     /// # Errors
     /// If the chunk isn't the record's next chunk.
-    pub fn add(&mut self, (index, chunk): (u64, u32), value: &[u8]) -> io::Result<()> {
+    pub fn add(&mut self, (index, chunk): (u64, u32), mut value: &[u8]) -> io::Result<()> {
         if chunk != self.next_chunk || (chunk > 0 && index != self.index) {
             return Err(incomplete(index, "lacks a chunk"));
         }
-        let mut value = value;
         if chunk == 0 {
             let Some((length, rest)) = value.split_first_chunk::<LENGTH_BYTES>() else {
                 return Err(incomplete(index, "lacks its length"));
@@ -73,9 +72,6 @@ pub fn key(index: u64, chunk: u32) -> [u8; KEY_BYTES] {
 }
 
 /// Splits a key into the record's index and the chunk's number.
-///
-/// # Errors
-/// If the key has the wrong length.
 pub fn parse_key(key: &[u8]) -> io::Result<(u64, u32)> {
     let parsed = key
         .split_first_chunk::<8>()

@@ -52,13 +52,11 @@ pub fn damage_behind_panic() -> Option<Flaw> {
     OPENING.take().map(|path| Flaw::new(&path.join("db"), "it can't be opened: the database's own checks fail"))
 }
 
-/// The log on a disk.
 pub struct DiskEngine {
     /// Readers take this lock too, for two reasons. A reader must not see a half-written record.
     /// Also, sled rewrites pages during reads, and the write budget (rule 5 in `sled.rs`) must
     /// account for those writes.
     log: Mutex<Log>,
-    /// The database's directory.
     path: PathBuf,
     /// The file's size after the last sync. Status requests must not wait for the disk.
     bytes: AtomicU64,
@@ -75,7 +73,7 @@ impl Log {
     fn sync(&mut self) -> io::Result<()> {
         let Self { database, marker, .. } = self;
         database.end_batch()?;
-        marker.note(Marked { number: database.number(), id: database.id(), digest: Some(database.digest()) })
+        marker.note(Marked { number: database.number, id: database.id, digest: Some(database.digest) })
     }
 }
 
@@ -93,14 +91,14 @@ impl DiskEngine {
         let opened = Database::open(path);
         OPENING.set(None);
         let mut database = opened?;
-        let (marked, tail) = (Marked::read(path)?, Tail::open(path, database.number())?);
+        let (marked, tail) = (Marked::read(path)?, Tail::open(path, database.number)?);
         // Run these checks before writing any batch. Otherwise each refused start would raise the
         // database's batch number, and the checks would eventually pass although data was lost.
         expect_one_log(path, &database, tail.as_ref(), marked)?;
         expect_all_batches(path, &database, tail.as_ref(), marked)?;
         let mut marker = SyncMarker::open(path, marked)?;
-        if database.id().is_none() {
-            marker.note(marked.unwrap_or(Marked { number: 0, id: None, digest: Some(database.digest()) }))?;
+        if database.id.is_none() {
+            marker.note(marked.unwrap_or(Marked { number: 0, id: None, digest: Some(database.digest) }))?;
             marker.sync()?;
         }
         if let Some(tail) = tail {
@@ -124,9 +122,6 @@ impl DiskEngine {
     /// Deletes an older release's `log.tail`, which [`Self::open`] has copied into the database.
     /// Call this method only after the directory has passed all checks, so that a refused directory
     /// keeps its files.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn remove_tail(&self) -> io::Result<()> {
         let tail = beside(&self.path, tail::SUFFIX);
         if !tail.try_exists()? {
@@ -160,7 +155,7 @@ fn remove_copy(path: &Path) -> io::Result<()> {
 
 /// Checks that the tail and the marker belong to the database.
 fn expect_one_log(path: &Path, database: &Database, tail: Option<&Tail>, marked: Option<Marked>) -> Result<(), Flaw> {
-    let is_other = |id: u64| Some(id) != database.id();
+    let is_other = |id: u64| Some(id) != database.id;
     let suffix = if tail.is_some_and(|tail| tail.ids.iter().copied().any(is_other)) {
         tail::SUFFIX
     } else if marked.and_then(|marked| marked.id).is_some_and(is_other) {
@@ -179,11 +174,11 @@ fn expect_all_batches(
     tail: Option<&Tail>,
     marked: Option<Marked>,
 ) -> Result<(), Flaw> {
-    let (marker, last) = (beside(path, sync_marker::SUFFIX), tail.map_or(database.number(), |tail| tail.last));
+    let (marker, last) = (beside(path, sync_marker::SUFFIX), tail.map_or(database.number, |tail| tail.last));
     let Some(Marked { number, digest, .. }) = marked else {
         // A missing marker is acceptable only in a new log. Releases that used `log.tail` wrote no
         // marker until their second batch, so a log with a tail may have one batch and no marker.
-        if database.id().is_some() || last > u64::from(tail.is_some()) {
+        if database.id.is_some() || last > u64::from(tail.is_some()) {
             return Err(Flaw::new(&marker, "it is missing or damaged, so a lost end of the log would go unnoticed"));
         }
         return Ok(());
@@ -196,7 +191,7 @@ fn expect_all_batches(
             None => Flaw::new(&file, &format!("{lost}: this file is damaged, cut short or an older copy")),
         });
     }
-    if last == number && tail.is_none() && digest != Some(database.digest()) {
+    if last == number && tail.is_none() && digest != Some(database.digest) {
         return Err(Flaw::new(&file, &format!("it is damaged: its contents differ from those that {marker} recorded")));
     }
     Ok(())
@@ -255,7 +250,7 @@ impl LogEngine for DiskEngine {
         log.open_files.verify()?;
         let overwritten = if log.database.was_emptied() {
             self.path.join("db")
-        } else if Marked::read(&self.path).is_ok_and(|found| found != log.marker.marked()) {
+        } else if Marked::read(&self.path).is_ok_and(|found| found != log.marker.marked) {
             beside(&self.path, sync_marker::SUFFIX)
         } else {
             return Ok(());
@@ -280,6 +275,6 @@ impl LogEngine for DiskEngine {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 #[path = "disk_tests.rs"]
 mod tests;

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::{DiskEngine, create, damage_behind_panic};
 use crate::storage::backends::{Flaw, LogEngine, Mark, Write, salvage::Salvaged};
+use crate::tests::fixtures::{copy_directory, scratch};
 
 /// The smallest segment size that any release used. Small segments make sled reuse the space in its
 /// file sooner.
@@ -22,12 +23,6 @@ fn record(index: u64, bytes: usize) -> Bytes {
 
 fn append(index: u64, bytes: usize) -> Write {
     Write::Append { index, record: record(index, bytes) }
-}
-
-/// Creates a temporary directory, in memory if possible. These tests don't simulate power cuts, and
-/// real syncs would take most of their running time.
-fn scratch() -> TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 fn open(directory: &Path) -> io::Result<DiskEngine> {
@@ -53,7 +48,7 @@ fn records(engine: &DiskEngine) -> Vec<(u64, Bytes)> {
 /// Copies the directory in its current state, which is what a `kill -9` would leave behind.
 fn crashed(directory: &Path) -> TempDir {
     let copied = scratch();
-    crate::tests::files::copy_directory(directory, copied.path());
+    copy_directory(directory, copied.path());
     copied
 }
 

@@ -69,9 +69,6 @@ pub struct OpenFiles(Vec<(PathBuf, (u64, u64))>);
 
 impl OpenFiles {
     /// Records the device and inode that each of the log's paths currently refers to.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn of(database: &Path) -> io::Result<Self> {
         let files = [database.join("db"), database.join("conf"), beside(database, sync_marker::SUFFIX)];
         let identify = |file: PathBuf| fs::metadata(&file).map(|found| (file, (found.dev(), found.ino())));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 use super::{LogEngine, Mark, Write};
 use crate::storage::snapshots::files::{FileWriter, Files};
@@ -23,24 +23,8 @@ use crate::storage::snapshots::files::{FileWriter, Files};
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
-    #[cfg(not(madsim))]
-    sync_blocker: Arc<SyncBlocker>,
-}
-
-/// Blocks the log's syncs on request, to test stalled disks. The simulation doesn't use this,
-/// because nothing may block there. Its syncs take simulated time instead.
-#[cfg(not(madsim))]
-#[derive(Debug, Default)]
-struct SyncBlocker {
-    blocked: Mutex<bool>,
-    unblocked: parking_lot::Condvar,
-}
-
-#[cfg(not(madsim))]
-impl SyncBlocker {
-    fn wait_while_blocked(&self) {
-        self.unblocked.wait_while(&mut self.blocked.lock(), |blocked| *blocked);
-    }
+    /// Notified when syncs are no longer held.
+    released: Arc<Condvar>,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +37,7 @@ struct Inner {
     pending: Vec<Write>,
     files: BTreeMap<String, Bytes>,
     fail_syncs: bool,
+    hold_syncs: bool,
     full: bool,
     /// The free bytes to report; `None` means unlimited.
     room: Option<u64>,
@@ -68,28 +53,16 @@ struct Log {
 impl Log {
     fn apply(&mut self, write: &Write) {
         match write {
-            Write::Append { index, record } => {
-                self.records.insert(*index, record.clone());
-            }
-            Write::Mark { mark, value } => {
-                self.marks.insert(*mark, value.clone());
-            }
-            Write::Truncate { from } => {
-                self.records.split_off(from);
-            }
-            Write::Remove { indexes } => {
-                while let Some((&index, _)) =
-                    self.records.range(indexes.start..).next().filter(|it| *it.0 < indexes.end)
-                {
-                    self.records.remove(&index);
-                }
-            }
+            Write::Append { index, record } => drop(self.records.insert(*index, record.clone())),
+            Write::Mark { mark, value } => drop(self.marks.insert(*mark, value.clone())),
+            Write::Truncate { from } => drop(self.records.split_off(from)),
+            Write::Remove { indexes } if indexes.is_empty() => {}
+            Write::Remove { indexes } => self.records.extract_if(indexes.clone(), |_, _| true).for_each(drop),
         }
     }
 }
 
 impl MemoryDisk {
-    /// An empty disk.
     pub fn new() -> Self {
         Self::default()
     }
@@ -150,17 +123,15 @@ impl MemoryDisk {
         self.inner.lock().pending.len()
     }
 
-    /// Sets whether syncs fail.
     pub fn fail_syncs(&self, fail: bool) {
         self.inner.lock().fail_syncs = fail;
     }
 
-    /// Sets whether the log's syncs block their thread. Passing `false` releases the syncs that are
-    /// blocked.
-    #[cfg(not(madsim))]
+    /// Sets whether the log's syncs block their thread, to test stalled disks. Nothing may block in
+    /// the simulation, whose syncs take simulated time instead.
     pub fn hold_syncs(&self, hold: bool) {
-        *self.sync_blocker.blocked.lock() = hold;
-        self.sync_blocker.unblocked.notify_all();
+        self.inner.lock().hold_syncs = hold;
+        self.released.notify_all();
     }
 
     /// Flips one bit in the record at this index. Returns false if there is no such record.
@@ -176,17 +147,14 @@ impl MemoryDisk {
         true
     }
 
-    /// Sets the simulated duration of a sync.
     pub fn set_sync_time(&self, time: Duration) {
         self.inner.lock().sync_time = time;
     }
 
-    /// How long a sync takes.
     pub fn sync_time(&self) -> Duration {
         self.inner.lock().sync_time
     }
 
-    /// Sets whether writes fail for lack of space.
     pub fn set_full(&self, full: bool) {
         self.inner.lock().full = full;
     }
@@ -203,32 +171,8 @@ impl MemoryDisk {
         self.inner.lock().room = Some(bytes);
     }
 
-    /// The free bytes that the disk reports.
     pub fn room(&self) -> u64 {
         self.inner.lock().room.unwrap_or(u64::MAX)
-    }
-
-    /// Flips one bit in a durable record, which is selected by `number`. Returns the record's
-    /// index, or `None` if there are no durable records.
-    pub fn rot(&self, number: u64) -> Option<u64> {
-        let index = {
-            let inner = self.inner.lock();
-            let place = number.checked_rem(inner.synced.records.len() as u64)?;
-            *inner.synced.records.keys().nth(usize::try_from(place).ok()?)?
-        };
-        self.damage(index).then_some(index)
-    }
-
-    /// Flips one bit in the newest snapshot file. Returns the file's name, or `None` if there are
-    /// no files.
-    pub fn rot_file(&self, number: u64) -> Option<String> {
-        let mut inner = self.inner.lock();
-        let (name, file) = inner.files.iter_mut().next_back()?;
-        let mut bytes = file.to_vec();
-        let place = usize::try_from(number.checked_rem(bytes.len() as u64)?).ok()?;
-        *bytes.get_mut(place)? ^= 1;
-        *file = bytes.into();
-        Some(name.clone())
     }
 
     /// Returns the durable records, and the durable value of `mark`.
@@ -245,11 +189,14 @@ impl MemoryDisk {
     }
 }
 
+fn no_file(name: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file"))
+}
+
 fn full() -> io::Error {
     io::Error::new(io::ErrorKind::StorageFull, "no space is left on the disk")
 }
 
-/// An open [`MemoryDisk`].
 #[derive(Clone, Debug)]
 pub(crate) struct Handle {
     generation: u64,
@@ -282,8 +229,7 @@ impl LogEngine for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        #[cfg(not(madsim))]
-        self.disk.sync_blocker.wait_while_blocked();
+        self.disk.released.wait_while(&mut self.disk.inner.lock(), |inner| inner.hold_syncs);
         self.with(|inner| {
             if inner.fail_syncs {
                 // Behave like Linux after a failed sync: drop the unwritten data, and let the next
@@ -356,26 +302,21 @@ impl Files for Handle {
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let bytes = self.with(|inner| inner.files.get(name).cloned())?;
-        let bytes = bytes.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file")))?;
+        let bytes = self.with(|inner| inner.files.get(name).cloned())?.ok_or_else(|| no_file(name))?;
         let length = bytes.len() as u64;
         Ok((Box::new(io::Cursor::new(bytes)), length))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.with(|inner| {
-            let bytes = inner.files.remove(from);
-            let bytes =
-                bytes.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{from}: no such file")))?;
+            let bytes = inner.files.remove(from).ok_or_else(|| no_file(from))?;
             inner.files.insert(to.to_owned(), bytes);
             Ok(())
         })?
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.with(|inner| {
-            inner.files.remove(name);
-        })
+        self.with(|inner| drop(inner.files.remove(name)))
     }
 }
 

@@ -18,7 +18,6 @@ pub mod disk;
 pub(crate) mod layout;
 pub mod memory;
 pub mod rules;
-#[cfg(not(madsim))]
 pub(crate) mod salvage;
 mod sled;
 mod sync_marker;
@@ -29,14 +28,11 @@ mod tail;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: {what}", file = .file.display())]
 pub struct Flaw {
-    /// The damaged or missing file.
     pub file: PathBuf,
-    /// A description of the damage.
     pub what: String,
 }
 
 impl Flaw {
-    /// Describes damage to a file.
     pub fn new(file: &Path, what: &str) -> Self {
         Self { file: file.to_owned(), what: what.to_owned() }
     }
@@ -65,7 +61,6 @@ impl From<Flaw> for io::Error {
 pub enum Mark {
     /// The cluster and the member that own the data.
     Identity,
-    /// The vote.
     Vote,
     /// The last entry that is known to be committed.
     Committed,
@@ -74,7 +69,6 @@ pub enum Mark {
 }
 
 impl Mark {
-    /// All marks.
     pub const ALL: [Self; 4] = [Self::Identity, Self::Vote, Self::Committed, Self::Purged];
 
     /// The mark's name on disk and in messages.
@@ -96,14 +90,10 @@ pub enum Write {
         /// The record's index. It must be the last record's index plus one, unless the log is
         /// empty.
         index: u64,
-        /// The record.
         record: Bytes,
     },
-    /// Sets a mark.
     Mark {
-        /// The mark to set.
         mark: Mark,
-        /// The mark's new value.
         value: Bytes,
     },
     /// Removes records from the end of the log, in descending index order.
@@ -123,23 +113,14 @@ pub enum Write {
 pub trait LogEngine: Send + Sync + 'static {
     /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. After a
     /// crash before that sync, only a prefix of the changes may survive.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     fn write(&self, writes: &[Write]) -> io::Result<()>;
 
     /// Makes all earlier writes durable.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     fn sync(&self) -> io::Result<()>;
 
     /// Removes the first few of these purged records. Each call removes few enough records not to
     /// delay the next write. Returns the lowest index that may still be stored. A crash may undo
     /// the removal.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64>;
 
     /// Returns unused space to the file system, and may drop the purged records below `first`. Does
@@ -163,21 +144,11 @@ pub trait LogEngine: Send + Sync + 'static {
 
     /// Reads the records at these indexes in order, until their total size reaches `bytes_max`.
     /// Returns at least one record, unless the range has no records.
-    ///
-    /// # Errors
-    /// If the disk can't be read, or a record is incomplete.
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
 
     /// The first and the last index, if there are records.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
     fn bounds(&self) -> io::Result<Option<(u64, u64)>>;
 
-    /// A mark's value.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
     fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>>;
 
     /// The log's size on disk, in bytes.

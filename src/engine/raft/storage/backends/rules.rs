@@ -32,7 +32,6 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All rules.
     pub const ALL: [Self; 10] = [
         Self::MadeAside,
         Self::LeftoversDeleted,

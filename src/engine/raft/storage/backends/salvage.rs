@@ -44,9 +44,6 @@ struct Message {
 
 impl Salvaged {
     /// Reads the database in this directory into memory, and changes nothing.
-    ///
-    /// # Errors
-    /// If a file can't be read.
     pub fn read(path: &Path) -> io::Result<Self> {
         let file = Bytes::from(fs::read(path.join("db"))?);
         let (mut messages, mut unread) = (Vec::new(), Vec::new());
@@ -93,7 +90,6 @@ impl Salvaged {
         self.chunks.last_key_value().map_or(0, |((index, _), _)| *index)
     }
 
-    /// A mark's value.
     pub fn mark(&self, mark: Mark) -> Option<&Bytes> {
         self.marks.get(mark.name().as_bytes())
     }

@@ -85,13 +85,15 @@ pub struct Database {
     /// Our own handle on sled's file, for `fdatasync` (rule 4).
     file: File,
     budget: Budget,
-    id: Option<u64>,
-    number: u64,
+    /// The log's id. `None` if the database is new, or was created by a release that stored no id.
+    pub id: Option<u64>,
+    /// The number of the last batch that was begun.
+    pub number: u64,
     /// Whether a batch has begun and isn't durable yet.
     in_batch: bool,
     /// The sum of the checksums of all keys and values. The key that stores the batch number is
     /// left out.
-    digest: u64,
+    pub digest: u64,
     /// The number of chunks that the last call of [`Database::write`] appended.
     appended: usize,
     /// The position in sled's own log at the last sync.
@@ -154,9 +156,6 @@ impl Database {
     /// batch. The database may already hold some of the batches. The database's batch number is
     /// updated only at the end, so if the replay is interrupted, the next start replays all batches
     /// again.
-    ///
-    /// # Errors
-    /// Any error that `batches` yields, or an I/O error from the disk.
     pub fn replay(&mut self, mut batches: impl Iterator<Item = io::Result<Vec<Write>>>, last: u64) -> io::Result<()> {
         self.in_batch = true;
         batches.try_for_each(|writes| self.write(&writes?))?;
@@ -167,9 +166,6 @@ impl Database {
     /// Drops the last record if a crash left it incomplete. Such a record was never acknowledged.
     /// Also generates a random id if the log has no id. Both changes are durable when this method
     /// returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn prepare(&mut self) -> io::Result<()> {
         if let Some((_, last)) = self.bounds()? {
             match self.read(last..last + 1, usize::MAX) {
@@ -187,9 +183,6 @@ impl Database {
     }
 
     /// Whether a copy of the records from index `first` on would take at most `bytes_max`.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
     pub fn copy_fits(&self, first: u64, bytes_max: u64) -> io::Result<bool> {
         let mut bytes = 2 * COPY_SEGMENT_BYTES as u64;
         for chunk in self.chunks(first..u64::MAX) {
@@ -204,9 +197,6 @@ impl Database {
 
     /// Creates a durable database at `path`, with the marks and the records from index `first` on.
     /// The copy counts as this log's next batch, so the present sync marker fits both databases.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn copy_to(&self, path: &Path, first: u64) -> io::Result<()> {
         fs::create_dir(path)?;
         config(path, COPY_SEGMENT_BYTES).open()?.flush()?;
@@ -226,25 +216,7 @@ impl Database {
         copy.end_batch()
     }
 
-    /// The log's id. `None` if the database is new, or was created by a release that stored no id.
-    pub fn id(&self) -> Option<u64> {
-        self.id
-    }
-
-    /// The number of the last batch that was begun.
-    pub fn number(&self) -> u64 {
-        self.number
-    }
-
-    /// A checksum of the database's contents.
-    pub fn digest(&self) -> u64 {
-        self.digest
-    }
-
     /// Adds writes to the current batch. Reads see the writes immediately.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn write(&mut self, writes: &[Write]) -> io::Result<()> {
         self.appended = 0;
         self.checking_space(|database| {
@@ -259,9 +231,6 @@ impl Database {
 
     /// See [`LogEngine::remove_some`](super::LogEngine::remove_some). Each call may remove more
     /// chunks than the last batch appended, so that purges keep up with any write load.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn remove_some(&mut self, indexes: Range<u64>) -> io::Result<u64> {
         let chunks_max = SLICE_CHUNKS_MIN + std::mem::take(&mut self.appended);
         self.checking_space(|database| database.remove(indexes, chunks_max))
@@ -280,10 +249,6 @@ impl Database {
         Ok(())
     }
 
-    /// See [`LogEngine::read`](super::LogEngine::read).
-    ///
-    /// # Errors
-    /// If the disk can't be read, or a record is incomplete.
     pub fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         let (mut records, mut bytes, mut joined) = (Vec::new(), 0, Joined::default());
         for chunk in self.chunks(indexes) {
@@ -304,20 +269,12 @@ impl Database {
         Ok(records)
     }
 
-    /// The first and the last index, if there are records.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
     pub fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
         let end = || self.chunks(0..u64::MAX).keys();
         let Some((first, last)) = end().next().zip(end().next_back()) else { return Ok(None) };
         Ok(Some((parse_key(&first?)?.0, parse_key(&last?)?.0)))
     }
 
-    /// A mark's value.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
     pub fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
         Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
     }
@@ -490,9 +447,6 @@ fn config(path: &Path, segment_bytes: usize) -> sled::Config {
 
 /// Creates an empty database, following rule 1. Tests call this function to create databases with
 /// the segment sizes of older releases.
-///
-/// # Errors
-/// Any I/O error from the disk.
 pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
     let other = beside(path, ".new");
     if other.exists() {
@@ -547,6 +501,6 @@ fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 #[path = "sled_tests.rs"]
 mod tests;

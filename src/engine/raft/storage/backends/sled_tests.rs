@@ -138,11 +138,11 @@ fn the_digest_shows_a_change_that_the_database_has_lost() {
     let directory = tempfile::tempdir().unwrap();
     let mut database = open(directory.path());
     database.write(&[Write::Mark { mark: Mark::Vote, value: record(2, 9) }]).unwrap();
-    let digest = database.digest();
+    let digest = database.digest;
     drop(database);
     let database = open(directory.path());
-    assert_eq!(database.digest(), digest);
+    assert_eq!(database.digest, digest);
     database.marks.insert(Mark::Vote.name(), &record(1, 9)[..]).unwrap();
     drop(database);
-    assert_ne!(open(directory.path()).digest(), digest);
+    assert_ne!(open(directory.path()).digest, digest);
 }

@@ -40,9 +40,6 @@ pub struct Marked {
 
 impl Marked {
     /// Reads the marker beside this database; `None` if it is missing, empty or damaged.
-    ///
-    /// # Errors
-    /// If the file exists and can't be read.
     pub fn read(database: &Path) -> io::Result<Option<Self>> {
         let bytes = match fs::read(beside(database, SUFFIX)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -60,35 +57,24 @@ impl Marked {
     }
 }
 
-/// The open marker.
 pub struct SyncMarker {
     file: File,
     path: PathBuf,
-    marked: Option<Marked>,
+    /// The contents that the marker's file should currently have.
+    pub marked: Option<Marked>,
 }
 
 impl SyncMarker {
     /// Opens or creates the marker beside this database. `marked` must be the marker's current
     /// contents.
-    ///
-    /// # Errors
-    /// If the file can't be opened.
     pub fn open(database: &Path, marked: Option<Marked>) -> io::Result<Self> {
         let path = beside(database, SUFFIX);
         let file = File::options().create(true).truncate(false).write(true).open(&path)?;
         Ok(Self { file, path, marked })
     }
 
-    /// The contents that the marker's file should currently have.
-    pub fn marked(&self) -> Option<Marked> {
-        self.marked
-    }
-
     /// Replaces the marker's contents. They fit in one disk sector, so a power cut can't leave them
     /// half written.
-    ///
-    /// # Errors
-    /// If the file can't be written.
     pub fn note(&mut self, marked: Marked) -> io::Result<()> {
         if self.marked != Some(marked) {
             self.file.write_all_at(marked.encode().as_flattened(), 0)?;
@@ -98,9 +84,6 @@ impl SyncMarker {
     }
 
     /// Makes the file and its directory entry durable.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_all()?;
         sync_parent(&self.path)

@@ -34,7 +34,6 @@ const HEADER_BYTES: usize = 28;
 /// The batches in `log.tail` that are newer than the database's last batch.
 pub struct Tail {
     file: File,
-    /// The file's path.
     pub path: PathBuf,
     /// The number of the database's last batch.
     after: u64,

@@ -32,9 +32,6 @@ pub(super) const OF_VOLUMES: [&str; 7] = [
 ];
 
 /// Creates a directory and any missing ancestors. They are durable when this function returns.
-///
-/// # Errors
-/// If a directory can't be created or synced.
 pub fn make(path: &Path) -> io::Result<()> {
     create(path)?;
     sync_names(path)
@@ -42,9 +39,6 @@ pub fn make(path: &Path) -> io::Result<()> {
 
 /// Creates directories like [`make`], but doesn't sync them. Returns the directories created,
 /// innermost first.
-///
-/// # Errors
-/// If a directory can't be created.
 pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     let missing = path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
     let missing: Vec<PathBuf> = missing.map(Path::to_owned).collect();
@@ -56,9 +50,6 @@ pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// Syncs the parent of a directory and all further ancestors, so that the directory's path is
 /// durable even if another process created it. Otherwise a power cut could lose the directory,
 /// along with all the data that was synced in it.
-///
-/// # Errors
-/// Any I/O error from the disk.
 pub fn sync_names(path: &Path) -> io::Result<()> {
     if !kept(Rule::DirectorySynced) {
         return Ok(());
@@ -89,9 +80,6 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
 
 /// Lists a data directory. Returns the names that a member created, and the first unexpected name,
 /// if any. Names that are normal on a fresh volume aren't treated as unexpected.
-///
-/// # Errors
-/// If the directory can't be read.
 pub fn contents(path: &Path) -> io::Result<(Vec<&'static str>, Option<String>)> {
     let (mut own, mut other) = (Vec::new(), None);
     for entry in fs::read_dir(path)? {
@@ -108,9 +96,6 @@ pub fn contents(path: &Path) -> io::Result<(Vec<&'static str>, Option<String>)> 
 
 /// If root created any of the member's files, makes the directory's owner the owner of those files
 /// too, so that a server running as that user can use them.
-///
-/// # Errors
-/// Any I/O error from the disk.
 pub fn give_all_to_owner(path: &Path) -> io::Result<()> {
     if rustix::process::geteuid().is_root() {
         for name in OWN {
@@ -132,9 +117,6 @@ fn give_below(path: &Path) -> io::Result<()> {
 
 /// If root created this file or directory, and its parent directory belongs to another user, makes
 /// that user the owner.
-///
-/// # Errors
-/// Any I/O error from the disk.
 pub fn give_to_owner(path: &Path) -> io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -181,7 +163,7 @@ fn give(file: &File, owner: &Metadata) -> io::Result<()> {
     file.sync_all()
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -22,9 +22,6 @@ const COMPANIONS: [&str; 21] = [
 
 /// Checks a data directory that holds no data of its own. `founds` says whether files that aren't a
 /// member's count too, such as an archive, a backup or etcd's data.
-///
-/// # Errors
-/// [`StartError::Misplaced`] or [`StartError::NotEmpty`].
 pub fn expect_none(directory: &Path, founds: bool) -> Result<(), StartError> {
     let path = directory.to_owned();
     if let Some(found) = member_data(directory) {
@@ -81,7 +78,7 @@ fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -7,12 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use prost::Message;
 use ringfence_core::levels::{LEVEL_NEWEST, file_format};
 use ringfence_proto::storage as pb;
 
 use super::{
-    backends::{Flaw, LogEngine, Mark, Write, disk::DiskEngine},
+    backends::{Flaw, LogEngine, Mark, disk::DiskEngine},
     free_space::FreeSpace,
     growth::Growth,
     identity::{StoredIdentity, random_id},
@@ -37,28 +36,30 @@ use verdict::{Contents, Verdict};
 /// The newest format of a data directory.
 pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 
-/// An open disk.
+/// An open disk. Clones share it.
+#[derive(Clone)]
 pub struct Disk {
     /// The cluster and node that own the data.
     pub identity: StoredIdentity,
-    /// The log.
     pub log: LogStore,
-    /// The snapshots.
     pub snapshots: Snapshots,
-    /// Tracks the free space.
-    pub free_space: FreeSpace,
-    /// Detects stalled log writes.
-    pub stall: Stall,
+    pub free_space: Arc<FreeSpace>,
+    pub stall: Arc<Stall>,
     /// The log's growth since the last snapshot.
     pub growth: Arc<Growth>,
-    /// The directory's lock file, held for as long as the disk is open.
-    pub lock: Option<File>,
+    /// The directory's lock file. A node takes it out, so that its tasks' clones don't hold it.
+    pub lock: Option<Arc<File>>,
+}
+
+impl Disk {
+    /// Fits the log's limits to a snapshot that was just written or installed.
+    pub(crate) async fn follow_snapshot(&self) {
+        self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
+        self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
+    }
 }
 
 /// Opens the disk and verifies all of its contents. This call blocks.
-///
-/// # Errors
-/// See [`StartError`].
 pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
     let path = match &settings.data {
         DataPlace::Directory(path) => path.clone(),
@@ -88,7 +89,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
             }
             let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));
             let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
-            (engine.clone(), Arc::new(files), Some(lock))
+            (engine.clone(), Arc::new(files), Some(Arc::new(lock)))
         }
         DataPlace::Memory(disk) => (Arc::new(disk.open()), Arc::new(disk.open()), None),
     };
@@ -114,7 +115,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     on_disk.map_or(Ok(()), |engine| engine.remove_tail()).map_err(at)?;
     let identity = identity.map_or_else(|| write_identity(&*engine, settings), Ok).map_err(at)?;
     snapshots.remove_unfinished().map_err(at)?;
-    let stall = Stall::default();
+    let stall = Arc::new(Stall::default());
     let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.snapshot_scaling);
     growth.scale(snapshots.plain_bytes(), free_space.spare_bytes());
     growth.start(settings.id, scan.after(covered.unwrap_or(0)));
@@ -131,9 +132,6 @@ pub fn damage_behind_panic() -> Option<StartError> {
 }
 
 /// Locks the directory for this process. The lock is held until the returned file is closed.
-///
-/// # Errors
-/// See [`StartError`].
 pub fn lock(directory: &Path) -> Result<File, StartError> {
     let path = directory.join(directory::LOCK);
     let file = File::create(&path).map_err(|error| start_error(&path, error))?;
@@ -144,7 +142,6 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
     }
 }
 
-/// Writes the identity record to an empty disk.
 fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result<pb::Identity> {
     let identity = pb::Identity {
         format: file_format(0),
@@ -153,8 +150,7 @@ fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result
         disk: random_id(),
         ..pb::Identity::default()
     };
-    let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
-    engine.write(&[Write::Mark { mark: Mark::Identity, value }])?;
+    engine.write(&[record::mark(Mark::Identity, &identity)])?;
     engine.sync()?;
     Ok(identity)
 }

@@ -50,7 +50,6 @@ pub fn expect_files(directory: &Path) -> io::Result<()> {
 pub struct Contents<'a> {
     /// The identity record. On its first start, a member writes this record before anything else.
     pub identity: Option<&'a Identity>,
-    /// The log.
     pub log: &'a Scan,
     /// The last index in the newest intact snapshot.
     pub covered: Option<u64>,

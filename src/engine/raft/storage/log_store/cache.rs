@@ -49,11 +49,10 @@ impl Cache {
     /// Notes that the entries up to this index are durable, and evicts old entries.
     pub fn durable(&mut self, index: u64) {
         self.durable = self.durable.max(index.saturating_add(1));
-        while let Some(first) = self.first()
-            && first < self.durable
-            && (first < self.old || self.bytes > CACHE_BYTES_MAX)
-        {
-            self.pop_front();
+        let (durable, old) = (self.durable, self.old);
+        let may_go = |index, bytes| index < durable && (index < old || bytes > CACHE_BYTES_MAX);
+        while let Some(entry) = self.entries.pop_front_if(|entry| may_go(entry.log_id.index, self.bytes)) {
+            self.bytes -= weight(&entry);
         }
     }
 
@@ -68,8 +67,8 @@ impl Cache {
 
     /// Removes the entry at `upto` and all earlier ones.
     pub fn purge(&mut self, upto: u64) {
-        while self.first().is_some_and(|first| first <= upto) {
-            self.pop_front();
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index <= upto) {
+            self.bytes -= weight(&entry);
         }
     }
 
@@ -84,12 +83,6 @@ impl Cache {
             fits
         });
         within.cloned().collect()
-    }
-
-    fn pop_front(&mut self) {
-        if let Some(entry) = self.entries.pop_front() {
-            self.bytes -= weight(&entry);
-        }
     }
 }
 
@@ -113,20 +106,16 @@ fn weight(entry: &LogEntry) -> usize {
     size(entry) + ENTRY + REQUEST * requests
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LeaderId, LogId};
+    use crate::tests::fixtures::{blank, log_id};
 
     #[tokio::test(start_paused = true)]
     async fn old_entries_are_evicted_once_they_are_durable() {
         let mut cache = Cache::default();
-        let entry = |index| {
-            let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };
-            LogEntry { log_id, payload: Payload::Blank }
-        };
         for index in 1..=5 {
-            cache.push(entry(index));
+            cache.push(blank(log_id(1, index)));
             tokio::time::advance(AGE).await;
         }
         cache.durable(2);

@@ -16,25 +16,26 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use futures::Stream;
 use openraft::{LogState, RaftLogReader, storage::RaftLogStorage};
 use parking_lot::Mutex;
-use prost::Message;
 use ringfence_proto::storage as pb;
 
 mod cache;
+mod index;
+#[cfg_attr(madsim, path = "simulated.rs")]
+mod queue;
 pub mod record;
 pub mod scan;
 mod sizes;
 mod worker;
 
-use cache::Cache;
+use index::Index;
+use queue::Queue;
 use record::missing;
 use ringfence_replica::blocking;
 use scan::Scan;
-use sizes::Sizes;
-use worker::{Job, Progress, Storage, Worker};
+use worker::{Job, Worker};
 
 use super::{
     backends::{LogEngine, Mark, Write},
@@ -69,7 +70,7 @@ pub struct LogStore {
 
 struct Shared {
     engine: Arc<dyn LogEngine>,
-    storage: Storage,
+    queue: Queue,
     index: Arc<Mutex<Index>>,
     /// Entries above this index are never purged. This is the last index of the second-newest
     /// snapshot. If the newest snapshot is damaged, the state is rebuilt from the second-newest
@@ -78,87 +79,37 @@ struct Shared {
     /// Replication streams treat the entries below this index as purged.
     sendable: AtomicU64,
     growth: Arc<Growth>,
-    free_space: FreeSpace,
-    stall: Stall,
-}
-
-/// The log's in-memory metadata.
-#[derive(Default)]
-struct Index {
-    purged: Option<LogId>,
-    /// The index of the first entry. If the log is empty, the index that the next entry gets.
-    first: u64,
-    /// The id of the last entry; `None` if the log has no unpurged entries.
-    last: Option<LogId>,
-    vote: Option<Vote>,
-    committed: Option<LogId>,
-    /// Whether the commit index has changed since it was last written to disk.
-    committed_is_new: bool,
-    cache: Cache,
-    sizes: Sizes,
-}
-
-impl Index {
-    /// Returns the encoded commit index if it still has to be written, and clears
-    /// `committed_is_new`.
-    fn take_committed(&mut self) -> Option<Bytes> {
-        let committed = self.committed.filter(|_| std::mem::take(&mut self.committed_is_new))?;
-        Some(record::seal_mark(Mark::Committed, &codec::log_id_to(&committed).encode_to_vec()))
-    }
-}
-
-impl Progress for Mutex<Index> {
-    fn durable(&self, last: u64) {
-        self.lock().cache.durable(last);
-    }
-
-    #[cfg(not(madsim))]
-    fn take_committed(&self) -> Option<Bytes> {
-        let mut index = self.lock();
-        // While a snapshot is being installed, the commit index may be ahead of everything on the
-        // disk. Don't write the commit index until the log has caught up.
-        let (committed, end) = index.committed.zip(index.last.or(index.purged))?;
-        (committed <= end && committed.index <= end.index).then(|| index.take_committed()).flatten()
-    }
+    free_space: Arc<FreeSpace>,
+    stall: Arc<Stall>,
 }
 
 impl LogStore {
     /// Opens the log that `scan` describes.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub(crate) fn open(
         engine: Arc<dyn LogEngine>,
         scan: Scan,
         failure: Arc<Failure>,
         growth: Arc<Growth>,
-        free_space: FreeSpace,
-        stall: Stall,
+        free_space: Arc<FreeSpace>,
+        stall: Arc<Stall>,
     ) -> io::Result<Self> {
         let first = scan.first();
         finish_purge(&*engine, first)?;
         let Scan { purged, committed, vote, last, sizes } = scan;
         let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
         let index = Arc::new(Mutex::new(index));
-        let storage = Storage::start(Worker::new(engine.clone(), failure, stall.clone(), first, index.clone()))?;
+        let queue = Queue::start(Worker::new(engine.clone(), failure, stall.clone(), index.clone()))?;
         let (floor, sendable) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
-        Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, sendable, growth, free_space, stall }) })
+        Ok(Self { shared: Arc::new(Shared { engine, queue, index, floor, sendable, growth, free_space, stall }) })
     }
 
-    /// The index of the last purged entry.
     pub fn purged(&self) -> Option<u64> {
         self.shared.index.lock().purged.map(|id| id.index)
     }
 
     /// The id of the last entry, even if it is purged.
     pub fn end(&self) -> Option<LogId> {
-        let index = self.shared.index.lock();
-        index.last.or(index.purged)
-    }
-
-    /// Whether the log has never had an entry appended or a snapshot installed.
-    pub fn is_empty(&self) -> bool {
-        self.end().is_none()
+        self.shared.index.lock().end()
     }
 
     /// The durable vote. This member has granted no newer vote, and followed no newer leader.
@@ -172,12 +123,8 @@ impl LogStore {
     }
 
     /// Writes the node's identity. Durable when this returns.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn save_identity(&self, identity: pb::Identity) -> io::Result<()> {
-        let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
-        self.submit(|done| Job::Mark { mark: Mark::Identity, value, done }).await
+        self.write(record::mark(Mark::Identity, &identity)).await
     }
 
     /// Returns the index after which the entries up to `last` take about `bytes` bytes. Returns
@@ -206,38 +153,35 @@ impl LogStore {
         tokio::time::sleep(self.shared.engine.sync_time() * SYNCS).await;
     }
 
-    /// The log's size on disk, in bytes.
     pub fn disk_bytes(&self) -> u64 {
         self.shared.engine.disk_bytes()
     }
 
     /// Returns the space of purged entries to the file system, if that is possible with `room` free
     /// bytes. Other writes wait meanwhile.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub async fn shrink(&self, room: u64) -> io::Result<()> {
         self.submit(|done| Job::Shrink { room, done }).await?;
-        self.submit(|done| Job::Sync { done }).await
+        self.submit(|done| Job::Write { write: None, done }).await
     }
 
     /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
     pub async fn close(&self) {
         let (done, synced) = tokio::sync::oneshot::channel();
-        self.shared.storage.submit(match self.shared.index.lock().take_committed() {
-            Some(value) => Job::Mark { mark: Mark::Committed, value, done },
-            None => Job::Sync { done },
-        });
+        self.shared.queue.submit(Job::Write { write: self.shared.index.lock().take_committed(), done });
         // Ignore the result: the worker has already recorded any error as the node's failure.
         let _ = synced.await;
         let shared = self.shared.clone();
-        let _ = blocking(move || shared.storage.close()).await;
+        let _ = blocking(move || shared.queue.close()).await;
+    }
+
+    async fn write(&self, write: Write) -> io::Result<()> {
+        self.submit(|done| Job::Write { write: Some(write), done }).await
     }
 
     async fn submit(&self, job: impl FnOnce(worker::Done) -> Job) -> io::Result<()> {
         let (done, result) = tokio::sync::oneshot::channel();
         let _waiting = self.shared.stall.wait();
-        self.shared.storage.submit(job(done));
+        self.shared.queue.submit(job(done));
         result.await.map_err(|_| io::Error::other("the log is closed"))?
     }
 
@@ -276,6 +220,21 @@ impl LogStore {
             entries.extend(self.shared.index.lock().cache.read(next..end, bytes_max - bytes));
         }
         Ok(entries)
+    }
+
+    /// Lowers a purge's last index to `floor`, because the entries above `floor` must be kept. A
+    /// purge beyond the log's end isn't lowered; such a purge happens after a snapshot is
+    /// installed.
+    async fn lower_to_floor(&self, upto: LogId) -> io::Result<LogId> {
+        let floor = self.shared.floor.load(Ordering::Acquire);
+        let past_end = self.shared.index.lock().last.is_none_or(|last| last.index < upto.index);
+        if past_end || floor >= upto.index {
+            return Ok(upto);
+        }
+        let entry = self.read(floor, floor + 1, 1).await?.into_iter().next();
+        // If the floor is below the first entry, there is nothing to purge, so keep the current
+        // purged id.
+        Ok(entry.map_or_else(|| self.shared.index.lock().purged.unwrap_or(upto), |entry| entry.log_id))
     }
 }
 
@@ -400,7 +359,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let index = self.shared.index.lock();
-        Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.last.or(index.purged) })
+        Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.end() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -408,8 +367,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let value = record::seal_mark(Mark::Vote, &codec::vote_to(vote).encode_to_vec());
-        self.submit(|done| Job::Mark { mark: Mark::Vote, value, done }).await?;
+        self.write(record::mark(Mark::Vote, &codec::vote_to(vote))).await?;
         self.shared.index.lock().vote = Some(*vote);
         Ok(())
     }
@@ -431,7 +389,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Never report a commit index beyond the log's end. The commit index is written after the
         // entries that it covers, so a crash doesn't leave it ahead of those entries. After a
         // snapshot was installed, the commit index may be lower than the purged index.
-        Ok(index.committed.min(index.last.or(index.purged)))
+        Ok(index.committed.min(index.end()))
     }
 
     async fn append<I>(&mut self, entries: I, flushed: Flushed) -> Result<(), io::Error>
@@ -456,7 +414,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let bytes = records.iter().map(|(_, record)| record.len() as u64).sum();
         self.shared.growth.appended(records.len() as u64, bytes);
         self.shared.free_space.appended(bytes);
-        self.shared.storage.submit(Job::Append { committed, records, flushed });
+        self.shared.queue.submit(Job::Append { committed, records, flushed });
         Ok(())
     }
 
@@ -464,17 +422,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let from = last.map_or(0, |last| last.index + 1);
         {
             let mut index = self.shared.index.lock();
-            #[cfg(madsim)]
-            if index.last.is_some_and(|end| end.index >= from) {
-                ringfence_probes::hit(ringfence_probes::marks::LOG_TRUNCATED);
-            }
             index.cache.truncate(from);
             index.sizes.truncate(from);
             if index.last.is_some_and(|end| end.index >= from) {
+                #[cfg(madsim)]
+                ringfence_probes::hit(ringfence_probes::marks::LOG_TRUNCATED);
                 index.last = last.filter(|last| last.index >= index.first);
             }
         }
-        self.submit(|done| Job::Truncate { from, done }).await
+        self.write(Write::Truncate { from }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
@@ -494,24 +450,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             index.cache.purge(upto.index);
             index.sizes.purge(upto.index);
         }
-        let value = record::seal_mark(Mark::Purged, &codec::log_id_to(&upto).encode_to_vec());
-        self.submit(|done| Job::Purge { upto: upto.index, value, done }).await
-    }
-}
-
-impl LogStore {
-    /// Lowers a purge's last index to `floor`, because the entries above `floor` must be kept. A
-    /// purge beyond the log's end isn't lowered; such a purge happens after a snapshot is
-    /// installed.
-    async fn lower_to_floor(&self, upto: LogId) -> io::Result<LogId> {
-        let floor = self.shared.floor.load(Ordering::Acquire);
-        let past_end = self.shared.index.lock().last.is_none_or(|last| last.index < upto.index);
-        if past_end || floor >= upto.index {
-            return Ok(upto);
-        }
-        let entry = self.read(floor, floor + 1, 1).await?.into_iter().next();
-        // If the floor is below the first entry, there is nothing to purge, so keep the current
-        // purged id.
-        Ok(entry.map_or_else(|| self.shared.index.lock().purged.unwrap_or(upto), |entry| entry.log_id))
+        let mark = record::mark(Mark::Purged, &codec::log_id_to(&upto));
+        self.submit(|done| Job::Purge { upto: upto.index, mark, done }).await
     }
 }

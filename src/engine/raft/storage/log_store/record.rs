@@ -5,7 +5,11 @@ use std::io;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::{codec, storage::backends::Mark, types::LogEntry};
+use crate::{
+    codec,
+    storage::backends::{Mark, Write},
+    types::LogEntry,
+};
 
 /// The size of the checksum with which each record begins.
 const CHECKSUM_BYTES: usize = 4;
@@ -37,8 +41,13 @@ pub fn missing(index: u64) -> io::Error {
 }
 
 /// Encodes a mark's value.
-pub fn seal_mark(mark: Mark, value: &[u8]) -> Bytes {
-    seal(mark.name().as_bytes(), value)
+pub fn seal_mark(mark: Mark, value: &impl Message) -> Bytes {
+    seal(mark.name().as_bytes(), &value.encode_to_vec())
+}
+
+/// Returns the write that sets a mark.
+pub fn mark(mark: Mark, value: &impl Message) -> Write {
+    Write::Mark { mark, value: seal_mark(mark, value) }
 }
 
 /// Decodes a mark's value.

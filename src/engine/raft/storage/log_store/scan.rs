@@ -21,11 +21,9 @@ const READ_BYTES_MAX: usize = 4 << 20;
 /// A summary of an intact log.
 #[derive(Debug, Default)]
 pub struct Scan {
-    /// The last purged entry.
     pub purged: Option<LogId>,
     /// The last entry that is known to be committed.
     pub committed: Option<LogId>,
-    /// The vote.
     pub vote: Option<Vote>,
     /// The last entry; `None` if no entries follow the purged ones.
     pub last: Option<LogId>,
@@ -48,9 +46,6 @@ impl Scan {
     }
 
     /// Scans the log like [`Scan::of`], and also passes each entry to `visit`, in order.
-    ///
-    /// # Errors
-    /// See [`Scan::of`].
     pub fn visiting(engine: &dyn LogEngine, mut visit: impl FnMut(LogEntry)) -> io::Result<Self> {
         let vote = mark::<pb::Vote>(engine, Mark::Vote)?;
         let mut scan = Self {
@@ -96,9 +91,6 @@ impl Scan {
 }
 
 /// Reads and decodes a mark.
-///
-/// # Errors
-/// As [`Scan::of`].
 pub fn mark<M: Message + Default>(engine: &dyn LogEngine, mark: Mark) -> io::Result<Option<M>> {
     engine.mark(mark)?.map(|value| record::open_mark(mark, &value)).transpose()
 }

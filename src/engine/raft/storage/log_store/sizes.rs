@@ -30,9 +30,7 @@ impl Sizes {
     /// Stops counting the entry at `from` and all later entries. The earlier entries in the same
     /// step as `from` are no longer counted either.
     pub fn truncate(&mut self, from: u64) {
-        while self.steps.back().is_some_and(|(index, _)| *index >= from) {
-            self.steps.pop_back();
-        }
+        while self.steps.pop_back_if(|(index, _)| *index >= from).is_some() {}
         self.total = self.steps.back().map_or(0, |(_, total)| *total);
     }
 
@@ -60,7 +58,7 @@ impl Sizes {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -17,50 +17,29 @@ const PIECE_BYTES: usize = 1 << 20;
 /// A file that is being written.
 pub trait FileWriter: Write + Send {
     /// Returns when everything written is on the disk.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     fn sync(&mut self) -> io::Result<()>;
 }
 
 /// A flat directory. Its calls block.
 pub trait Files: Send + Sync + 'static {
     /// Lists all file names, in no particular order.
-    ///
-    /// # Errors
-    /// If the directory can't be read.
     fn list(&self) -> io::Result<Vec<String>>;
 
     /// Creates an empty file, replacing any file with this name.
-    ///
-    /// # Errors
-    /// If the directory can't be written.
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
 
     /// Opens a file for reading, and returns its length too. The reader keeps working even if the
     /// file is removed meanwhile.
-    ///
-    /// # Errors
-    /// If it isn't there or can't be read.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
 
     /// Renames a synced file. The rename is durable when this returns.
-    ///
-    /// # Errors
-    /// If the directory can't be written.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file, if it is there.
-    ///
-    /// # Errors
-    /// If the directory can't be written.
     fn remove(&self, name: &str) -> io::Result<()>;
 }
 
 /// Makes a file's or directory's name durable by syncing its parent directory.
-///
-/// # Errors
-/// If the parent can't be opened or synced.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
@@ -76,9 +55,6 @@ pub struct RealFiles {
 
 impl RealFiles {
     /// Creates the directory if it doesn't exist. Its parent must exist.
-    ///
-    /// # Errors
-    /// If the directory can't be created.
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         sync_parent(directory)?;

@@ -23,16 +23,11 @@ use crate::{
     types::{LogId, SnapshotMeta},
 };
 
-/// The newest format.
 pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 
 /// The first bytes of a snapshot file.
 pub const MAGIC: &[u8; 8] = b"RFSNAP\r\n";
 
-/// Writes a snapshot.
-///
-/// # Errors
-/// Any I/O error from the disk.
 pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     let header = pb::SnapshotHeader {
         format: file_format(state.read(&Stats).map_err(io::Error::other)?.level),
@@ -57,9 +52,6 @@ pub fn read(input: &mut dyn Read, cluster: u64) -> io::Result<(SnapshotMeta, Sta
 }
 
 /// Verifies a snapshot's frames and checksums, without loading its state into memory.
-///
-/// # Errors
-/// As [`read`].
 pub fn verify(input: &mut dyn Read, cluster: u64) -> io::Result<()> {
     let (header, mut frames) = open(input)?;
     expect_cluster(header.cluster, cluster)?;
@@ -76,10 +68,6 @@ pub fn expect_cluster(found: u64, cluster: u64) -> io::Result<()> {
 }
 
 /// Reads a snapshot of any cluster, and also returns that cluster's id.
-///
-/// # Errors
-/// As [`read`].
-#[cfg(not(madsim))]
 pub fn read_any(input: &mut dyn Read) -> io::Result<(u64, SnapshotMeta, State)> {
     let (header, mut frames) = open(input)?;
     Ok((header.cluster, meta_from(header)?, records::read(&mut frames)?))

@@ -36,10 +36,9 @@ use super::{
 };
 use crate::{
     runtime::bulky::discard,
-    types::{LogId, SnapshotMeta},
+    types::{LogId, SnapshotMeta, TypeConfig},
 };
 
-/// The number of snapshots to keep.
 const KEEP: usize = 2;
 /// About the bytes of a key's record beside its key and value.
 const RECORD_BYTES: u64 = 64;
@@ -47,15 +46,16 @@ const RECORD_BYTES: u64 = 64;
 const UNFINISHED: &str = ".tmp";
 /// The suffix of damaged snapshots that were set aside.
 const DAMAGED: &str = ".damaged";
-/// The suffix of snapshots.
 pub const SUFFIX: &str = ".snapshot";
+
+/// A snapshot's metadata and file, as openraft passes them around.
+pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
 /// A complete snapshot file. It is passed in a box, because openraft preallocates thousands of
 /// commands, and each would otherwise reserve space for this whole struct.
 pub struct SnapshotFile {
     /// The file's directory.
     home: Snapshots,
-    /// The file's name in that directory.
     name: String,
     /// The decoded state, if the file was just read.
     state: Option<State>,
@@ -89,16 +89,9 @@ struct Current {
     state: Option<State>,
 }
 
-impl std::fmt::Debug for Snapshots {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Snapshots")
-    }
-}
-
 struct Inner {
     files: Arc<dyn Files>,
     cluster: u64,
-    /// The newest snapshot.
     current: Mutex<Option<Current>>,
     /// The names of damaged files. They are renamed when the next snapshot is written.
     refused: Mutex<Vec<String>>,
@@ -111,9 +104,6 @@ struct Inner {
 impl Snapshots {
     /// Opens the directory, reads the newest intact snapshot, and caches its decoded state. Also
     /// returns a `Flaw` for each newer file that is damaged. Changes nothing on disk.
-    ///
-    /// # Errors
-    /// If the directory can't be read.
     pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Vec<Flaw>)> {
         let mut names = files.list()?;
         names.retain(|name| name.ends_with(SUFFIX));
@@ -146,9 +136,6 @@ impl Snapshots {
     }
 
     /// Removes the files of interrupted writes. Call it before the first write.
-    ///
-    /// # Errors
-    /// If the directory can't be written.
     pub fn remove_unfinished(&self) -> io::Result<()> {
         let names = self.inner.files.list()?;
         names.iter().filter(|name| name.ends_with(UNFINISHED)).try_for_each(|name| self.inner.files.remove(name))
@@ -160,7 +147,6 @@ impl Snapshots {
         self.inner.growth.get_or_init(|| growth);
     }
 
-    /// The newest snapshot.
     pub fn current(&self) -> Option<(SnapshotMeta, Box<SnapshotFile>)> {
         let current = self.inner.current.lock();
         let current = current.as_ref()?;
@@ -194,9 +180,6 @@ impl Snapshots {
     }
 
     /// Creates a temporary file for a snapshot, such as one that another member sends.
-    ///
-    /// # Errors
-    /// If the directory can't be written.
     pub fn begin(&self) -> io::Result<Unfinished> {
         let number = self.inner.unfinished.fetch_add(1, Ordering::Relaxed);
         let name = format!("{number}{UNFINISHED}");
@@ -206,9 +189,6 @@ impl Snapshots {
 
     /// Makes a file the newest snapshot, and returns its state. Removes all other snapshots, unless
     /// the file was already the newest.
-    ///
-    /// # Errors
-    /// If it can't be read, or the directory can't be written.
     pub fn install(&self, meta: &SnapshotMeta, mut file: Box<SnapshotFile>) -> io::Result<State> {
         if !Arc::ptr_eq(&file.home.inner, &self.inner) {
             file = self.copy(&file)?;
@@ -234,9 +214,6 @@ impl Snapshots {
     }
 
     /// Reads a file's metadata and state.
-    ///
-    /// # Errors
-    /// See [`format::read`].
     pub fn read(&self, file: &SnapshotFile) -> io::Result<(SnapshotMeta, State)> {
         let (mut input, _) = self.inner.files.open(&file.name)?;
         format::read(&mut *input, self.inner.cluster)
@@ -311,18 +288,46 @@ impl Snapshots {
 
     /// Removes all intact snapshots but the newest `keep`.
     fn prune(&self, keep: usize) -> io::Result<()> {
-        let Some(current) = self.inner.current.lock().as_ref().map(|current| current.name.clone()) else {
-            return Ok(());
-        };
+        let current = self.inner.current.lock().as_ref().map(|current| current.name.clone());
+        let Some(current) = current else { return Ok(()) };
         let refused = self.inner.refused.lock().clone();
         let mut names = self.inner.files.list()?;
         names.retain(|name| name.ends_with(SUFFIX) && *name != current && !refused.contains(name));
         names.sort();
         let removed = names.len().saturating_sub(keep.saturating_sub(1));
-        for name in names.iter().take(removed) {
-            self.inner.files.remove(name)?;
+        names.iter().take(removed).try_for_each(|name| self.inner.files.remove(name))
+    }
+
+    /// Verifies the newest snapshot, and removes the older ones to free their space. Returns the
+    /// last index that it covers.
+    ///
+    /// # Errors
+    /// If the newest snapshot is damaged, or the directory can't be written.
+    pub fn keep_only_newest(&self) -> io::Result<Option<u64>> {
+        let Some((_, newest)) = self.current() else { return Ok(None) };
+        drop(self.bytes(&newest)?);
+        // A newer file may appear meanwhile, and must stay.
+        let names = self.inner.files.list()?;
+        for older in names.iter().filter(|name| name.ends_with(SUFFIX) && **name < newest.name) {
+            self.inner.files.remove(older)?;
         }
-        Ok(())
+        Ok(covered(&newest.name))
+    }
+
+    /// The last index in the previous snapshot, if there is one. The log is kept above that index.
+    pub fn previous_covered(&self) -> Option<u64> {
+        let mut names = self.inner.files.list().ok()?;
+        let refused = self.inner.refused.lock();
+        names.retain(|name| name.ends_with(SUFFIX) && !refused.contains(name));
+        let mut covered: Vec<u64> = names.iter().filter_map(|name| covered(name)).collect();
+        covered.sort_unstable_by(|a, b| b.cmp(a));
+        covered.get(1).copied()
+    }
+
+    /// Like [`Snapshots::previous_covered`], but doesn't block.
+    pub async fn read_previous_covered(&self) -> Option<u64> {
+        let snapshots = self.clone();
+        blocking(move || snapshots.previous_covered()).await.ok()?
     }
 }
 
@@ -331,30 +336,19 @@ pub struct Unfinished {
     snapshots: Snapshots,
     name: String,
     out: Box<dyn FileWriter>,
-    bytes: u64,
+    pub bytes: u64,
     finished: bool,
 }
 
 impl Unfinished {
     /// Adds bytes that another member sent.
-    ///
-    /// # Errors
-    /// Any I/O error from the disk.
     pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.bytes += bytes.len() as u64;
         io::Write::write_all(&mut self.out, bytes)
     }
 
-    /// The number of bytes written so far.
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Syncs, reads and verifies a received file. The file keeps its temporary name until
     /// [`Snapshots::install`] renames it.
-    ///
-    /// # Errors
-    /// See [`format::read`].
     pub fn receive(mut self) -> io::Result<(SnapshotMeta, Box<SnapshotFile>)> {
         self.out.sync()?;
         let home = self.snapshots.clone();
@@ -402,40 +396,6 @@ fn covered(name: &str) -> Option<u64> {
     name.split_once('-')?.0.parse().ok()
 }
 
-impl Snapshots {
-    /// Verifies the newest snapshot, and removes the older ones to free their space. Returns the
-    /// last index that it covers.
-    ///
-    /// # Errors
-    /// If the newest snapshot is damaged, or the directory can't be written.
-    pub fn keep_only_newest(&self) -> io::Result<Option<u64>> {
-        let Some((_, newest)) = self.current() else { return Ok(None) };
-        drop(self.bytes(&newest)?);
-        // A newer file may appear meanwhile, and must stay.
-        let names = self.inner.files.list()?;
-        for older in names.iter().filter(|name| name.ends_with(SUFFIX) && **name < newest.name) {
-            self.inner.files.remove(older)?;
-        }
-        Ok(covered(&newest.name))
-    }
-
-    /// The last index in the previous snapshot, if there is one. The log is kept above that index.
-    pub fn previous_covered(&self) -> Option<u64> {
-        let mut names = self.inner.files.list().ok()?;
-        let refused = self.inner.refused.lock();
-        names.retain(|name| name.ends_with(SUFFIX) && !refused.contains(name));
-        let mut covered: Vec<u64> = names.iter().filter_map(|name| covered(name)).collect();
-        covered.sort_unstable_by(|a, b| b.cmp(a));
-        covered.get(1).copied()
-    }
-
-    /// Like [`Snapshots::previous_covered`], but doesn't block.
-    pub async fn read_previous_covered(&self) -> Option<u64> {
-        let snapshots = self.clone();
-        blocking(move || snapshots.previous_covered()).await.ok()?
-    }
-}
-
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 #[path = "snapshot_tests.rs"]
 mod tests;

@@ -10,10 +10,7 @@ use super::{
     files::{Files, RealFiles},
     format,
 };
-use crate::{
-    MemoryDisk,
-    types::{LeaderId, LogId, SnapshotMeta},
-};
+use crate::{MemoryDisk, tests::fixtures::log_id, types::SnapshotMeta};
 
 const CLUSTER: u64 = 7;
 
@@ -31,8 +28,7 @@ fn state(keys: usize) -> State {
 }
 
 fn meta(index: u64) -> SnapshotMeta {
-    let last = LogId { leader_id: LeaderId { term: 3, node_id: 1 }, index };
-    SnapshotMeta { last_log_id: Some(last), ..SnapshotMeta::default() }
+    SnapshotMeta { last_log_id: Some(log_id(3, index)), ..SnapshotMeta::default() }
 }
 
 fn hash(state: &State) -> u64 {

@@ -34,7 +34,7 @@ impl StateMachine {
     /// Planted bug: applies the snapshot's last entry a second time.
     pub(super) async fn apply_again_by_mistake(&mut self, meta: &SnapshotMeta) -> Result<(), io::Error> {
         let Some(last) = meta.last_log_id.filter(|_| on(Bug::AppliedTwiceAfterRestart)) else { return Ok(()) };
-        for entry in self.log.try_get_log_entries(last.index..=last.index).await? {
+        for entry in self.disk.log.try_get_log_entries(last.index..=last.index).await? {
             if let Payload::Normal(proposal) = entry.payload {
                 self.replica.apply(last.index, Some(&proposal.entry));
             }
@@ -48,8 +48,8 @@ impl Builder {
     pub(super) async fn purge_first_by_mistake(&mut self) -> Result<(), io::Error> {
         hit(marks::SNAPSHOT_BUILT);
         if let Some(last) = self.meta.last_log_id.filter(|_| on(Bug::PurgeBeforeSnapshot)) {
-            self.log.keep_above(u64::MAX);
-            self.log.purge(last).await?;
+            self.disk.log.keep_above(u64::MAX);
+            self.disk.log.purge(last).await?;
             Runtime::sleep(MEANWHILE).await;
         }
         Ok(())

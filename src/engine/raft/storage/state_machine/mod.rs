@@ -10,7 +10,6 @@ use futures::{Stream, StreamExt};
 use openraft::{
     RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
-    type_config::alias::SnapshotOf,
 };
 use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_replica::{Replica, blocking};
@@ -19,15 +18,11 @@ use tokio::time::Instant;
 use self::checkpoints::Checkpoints;
 use super::{
     disk::Disk,
-    free_space::FreeSpace,
-    growth::Growth,
-    identity::StoredIdentity,
-    log_store::LogStore,
-    snapshots::{SnapshotFile, Snapshots},
+    snapshots::{Snapshot, SnapshotFile},
 };
 use crate::{
     runtime::bulky::discard,
-    types::{Applied, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig},
+    types::{LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 pub mod checkpoints;
@@ -41,12 +36,8 @@ const APPLY_SLICE: Duration = Duration::from_millis(2);
 /// Applies the log to the replica.
 pub struct StateMachine {
     replica: Arc<Replica>,
-    snapshots: Snapshots,
-    log: LogStore,
-    growth: Arc<Growth>,
-    free_space: FreeSpace,
-    identity: StoredIdentity,
-    checkpoints: Checkpoints,
+    disk: Disk,
+    pub checkpoints: Checkpoints,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     /// The newest feature level that this node understands.
@@ -61,11 +52,7 @@ impl StateMachine {
     pub fn new(replica: Arc<Replica>, disk: &Disk, level: u32) -> Self {
         Self {
             replica,
-            snapshots: disk.snapshots.clone(),
-            log: disk.log.clone(),
-            growth: disk.growth.clone(),
-            free_space: disk.free_space.clone(),
-            identity: disk.identity.clone(),
+            disk: disk.clone(),
             checkpoints: Checkpoints::default(),
             last_applied: None,
             membership: StoredMembership::default(),
@@ -74,17 +61,12 @@ impl StateMachine {
         }
     }
 
-    /// Returns the state hashes recorded at checkpoints.
-    pub fn checkpoints(&self) -> Checkpoints {
-        self.checkpoints.clone()
-    }
-
     /// Stores the state's instance id on disk, so that after a restart this member can refuse other
     /// instances of the cluster even before it has loaded its state.
     async fn store_instance(&self, instance: u64) -> io::Result<()> {
-        match self.identity.instance().get() {
+        match self.disk.identity.instance.get() {
             stored if stored == instance || instance == 0 => Ok(()),
-            0 => self.identity.change(|identity| identity.instance = instance).await,
+            0 => self.disk.identity.change(|identity| identity.instance = instance).await,
             stored => Err(io::Error::other(format!(
                 "this member belongs to instance {stored:016x} of its cluster, and was given the state of instance \
                  {instance:016x}: move its data directory away, and start it again"
@@ -102,8 +84,8 @@ impl StateMachine {
                 "the cluster uses feature level {level}, and this version understands {own}: install the version that the other members have"
             )));
         }
-        if self.identity.get().await.format < format {
-            self.identity.change(|identity| identity.format = format).await?;
+        if self.disk.identity.get().await.format < format {
+            self.disk.identity.change(|identity| identity.format = format).await?;
         }
         Ok(())
     }
@@ -166,7 +148,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             self.store_instance(self.replica.instance()).await?;
             if let Some(responder) = responder {
-                responder.send(Applied { replies: outcome.replies });
+                responder.send(outcome.replies);
             }
             if self.busy >= APPLY_SLICE {
                 self.busy = Duration::ZERO;
@@ -179,9 +161,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     /// Postpones a snapshot that might not fit on disk: a failed snapshot stops the node. The
     /// state's size in memory serves as an upper bound for the file's size.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        self.growth.snapshot_tried();
+        self.disk.growth.snapshot_tried();
         let bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);
-        if !force && !self.free_space.holds_snapshot(bytes) {
+        if !force && !self.disk.free_space.holds_snapshot(bytes) {
             tracing::warn!(bytes, "a snapshot is postponed: the disk has too little free space for it");
             return None;
         }
@@ -190,27 +172,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let (_, state) = self.replica.state();
-        Builder {
-            snapshots: self.snapshots.clone(),
-            log: self.log.clone(),
-            growth: self.growth.clone(),
-            free_space: self.free_space.clone(),
-            meta: SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() },
-            state,
-        }
+        let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() };
+        Builder { disk: self.disk.clone(), meta, state }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<SnapshotFile>) -> Result<(), io::Error> {
-        let (snapshots, installed) = (self.snapshots.clone(), meta.clone());
+        let (snapshots, installed) = (self.disk.snapshots.clone(), meta.clone());
         let state = blocking(move || snapshots.install(&installed, file)).await??;
         self.enter_level(state.read(&Stats).map_or(0, |stats| stats.level)).await?;
         self.store_instance(state.instance()).await?;
         #[cfg(madsim)]
-        self.log.file_written().await;
+        self.disk.log.file_written().await;
         #[cfg(madsim)]
         let restarted = self.install_by_mistake(meta, &state).await;
-        self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
-        self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
+        self.disk.follow_snapshot().await;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let index = meta.last_log_id.map_or(0, |last| last.index);
@@ -226,20 +201,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Box<SnapshotFile>>>, io::Error> {
-        Ok(self
-            .snapshots
-            .current()
-            .map(|(meta, snapshot)| SnapshotOf::<TypeConfig, Box<SnapshotFile>> { meta, snapshot }))
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+        Ok(self.disk.snapshots.current().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
 /// Writes a snapshot from a copy of the state, while the state machine keeps applying entries.
 pub struct Builder {
-    snapshots: Snapshots,
-    log: LogStore,
-    growth: Arc<Growth>,
-    free_space: FreeSpace,
+    disk: Disk,
     meta: SnapshotMeta,
     state: State,
 }
@@ -247,17 +216,17 @@ pub struct Builder {
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = Box<SnapshotFile>;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, Box<SnapshotFile>>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         #[cfg(madsim)]
         self.purge_first_by_mistake().await?;
         // The writing thread also frees all that only this copy of the state still holds.
-        let (snapshots, meta, state) = (self.snapshots.clone(), self.meta.clone(), std::mem::take(&mut self.state));
+        let (snapshots, meta, state) =
+            (self.disk.snapshots.clone(), self.meta.clone(), std::mem::take(&mut self.state));
         let snapshot = blocking(move || snapshots.write(&meta, &state)).await??;
         #[cfg(madsim)]
-        self.log.file_written().await;
-        self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
-        self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
-        self.growth.snapshot_written();
-        Ok(SnapshotOf::<TypeConfig, Box<SnapshotFile>> { meta: self.meta.clone(), snapshot })
+        self.disk.log.file_written().await;
+        self.disk.follow_snapshot().await;
+        self.disk.growth.snapshot_written();
+        Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }
 }

@@ -18,19 +18,15 @@ pub struct Event {
     pub principal: Option<String>,
     /// The caller used the machine token.
     pub machine: bool,
-    /// The trace of the request.
     pub trace: Option<Trace>,
     /// Name of the lock or election.
     pub lock: Option<Bytes>,
-    /// The claim's session.
     pub session: Option<SessionId>,
-    /// The claim's fencing token.
     pub token: Option<Token>,
     /// The newest revision after the event.
     pub revision: Option<Revision>,
     /// The user, role or member that the event is about.
     pub name: Option<String>,
-    /// Human-readable details.
     pub what: Option<String>,
     /// The event's cause, such as `released` or `forbidden`.
     pub why: Option<&'static str>,

@@ -6,68 +6,36 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde::Serialize;
+use serde_json::Value;
 
 use super::Event;
-
-/// The JSON fields, in output order. Never rename a field, because operators' tools parse these
-/// lines.
-#[derive(Default, Serialize)]
-struct Line<'a> {
-    time: String,
-    /// The id of the member that records the event.
-    member: u64,
-    event: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    principal: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    machine: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trace: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lock: Option<&'a str>,
-    /// Replaces `lock` if the name isn't valid UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lock_base64: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    session: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    token: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    what: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    unsure: bool,
-}
 
 /// Appends the event to `lines` as one line of JSON. `member` is the recording member's id.
 pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     let lock = event.lock.as_deref();
     let name = lock.and_then(|name| std::str::from_utf8(name).ok());
-    let line = Line {
-        time: humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(event.wall_ms)).to_string(),
-        member,
-        event: event.event,
-        principal: event.principal.as_deref(),
-        machine: event.machine,
-        trace: event.trace.map(|trace| trace.id()),
-        lock: name,
-        lock_base64: lock.filter(|_| name.is_none()).map(|name| STANDARD.encode(name)),
-        session: event.session.map(|session| session.to_string()),
-        token: event.token,
-        revision: event.revision,
-        name: event.name.as_deref(),
-        what: event.what.as_deref(),
-        why: event.why,
-        unsure: event.unsure,
-    };
-    // Serializing strings and numbers can't fail.
-    for letter in serde_json::to_string(&line).unwrap_or_default().chars() {
+    let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(event.wall_ms));
+    // Never rename a field, because operators' tools parse these lines.
+    let fields: [(_, Value); 15] = [
+        ("time", time.to_string().into()),
+        ("member", member.into()),
+        ("event", event.event.into()),
+        ("principal", event.principal.as_deref().into()),
+        ("machine", event.machine.then_some(true).into()),
+        ("trace", event.trace.map(|trace| trace.id()).into()),
+        ("lock", name.into()),
+        ("lock_base64", lock.filter(|_| name.is_none()).map(|name| STANDARD.encode(name)).into()),
+        ("session", event.session.map(|session| session.to_string()).into()),
+        ("token", event.token.into()),
+        ("revision", event.revision.into()),
+        ("name", event.name.as_deref().into()),
+        ("what", event.what.as_deref().into()),
+        ("why", event.why.into()),
+        ("unsure", event.unsure.then_some(true).into()),
+    ];
+    let present = fields.iter().filter(|(_, value)| !value.is_null());
+    let members: Vec<_> = present.map(|(name, value)| format!("\"{name}\":{value}")).collect();
+    for letter in format!("{{{}}}", members.join(",")).chars() {
         if steers_terminals(letter) {
             let _ = write!(lines, "\\u{:04x}", u32::from(letter));
         } else {

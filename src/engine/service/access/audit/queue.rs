@@ -25,7 +25,6 @@ impl Drop for Sender {
     }
 }
 
-/// Passes events to the writer.
 #[derive(Default)]
 pub struct Queue {
     waiting: Mutex<Waiting>,
@@ -43,7 +42,6 @@ struct Waiting {
 /// The events that the writer takes from the queue in one go.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// The events, in order.
     pub events: Vec<Event>,
     /// The number of events that were dropped because the queue was full.
     pub dropped: u64,
@@ -82,7 +80,6 @@ impl Trail {
         queue.changed.notify_all();
     }
 
-    /// Returns the queue that the writer reads.
     pub fn queue(&self) -> Arc<Queue> {
         self.0.0.clone()
     }
@@ -115,7 +112,6 @@ impl Queue {
         if is_empty { None } else { self.next() }
     }
 
-    /// Signals that the writer has finished.
     pub fn ended(&self) {
         self.waiting.lock().ended = true;
         self.changed.notify_all();

@@ -12,7 +12,7 @@ use ringfence_replica::blocking;
 use super::{Event, Trail};
 use crate::{
     access::authorization::{Need, Principal},
-    errors::ServiceError,
+    errors::{Result, ServiceError},
     proposer::{Replies, wall_ms},
 };
 
@@ -50,51 +50,29 @@ impl Audit {
         trail.record(by(principal, Event { event: "refused", what: Some(what), why, ..Event::default() }));
     }
 
-    /// Builds a command's audit event, to be passed to [`Self::record_write`] later. Returns `None`
-    /// for most commands, which aren't audited.
-    pub fn prepare(&self, principal: &Principal, command: &Command) -> Option<Event> {
-        self.0.as_ref()?;
-        let event = of_command(command).filter(|event| event.event != LOCK_REQUESTED || principal.trace().is_some());
-        event.map(|event| by(principal, event))
-    }
-
-    /// Records a write if it was, or may have been, applied. If the write was refused, records the
-    /// refusal.
-    pub fn record_write(&self, principal: &Principal, event: Option<Event>, reply: &Result<Reply, ServiceError>) {
-        let Some(trail) = &self.0 else { return };
-        match (reply, event) {
-            (Ok(Reply::Claimed(claim) | Reply::Released(claim)), Some(event)) => {
-                let (session, token, revision) = (Some(claim.session), Some(claim.token), Some(claim.mod_revision));
-                trail.record(Event { session, token, revision, ..event });
-            }
-            (Ok(_), event) => event.into_iter().for_each(|event| trail.record(event)),
-            (Err(error), Some(event)) if error.may_be_done() => trail.record(Event { unsure: true, ..event }),
-            (Err(error), _) => self.record_refusal(principal, error),
-        }
-    }
-
     /// Builds the audit events for an entry's requests, to be passed to [`Self::record_writes`]
-    /// later. Each event comes with the position of its request in the entry.
-    pub fn prepare_all(&self, principal: &Principal, requests: &[Request]) -> Vec<(usize, Event)> {
-        let prepare = |(place, request): (usize, &Request)| Some((place, self.prepare(principal, &request.command)?));
+    /// later. Each event comes with the position of its request. Most commands aren't audited.
+    pub fn prepare(&self, principal: &Principal, requests: &[Request]) -> Vec<(usize, Event)> {
+        let prepare = |(place, request): (usize, &Request)| {
+            self.0.as_ref()?;
+            let event = of_command(&request.command)?;
+            (event.event != LOCK_REQUESTED || principal.trace().is_some()).then(|| (place, by(principal, event)))
+        };
         requests.iter().enumerate().filter_map(prepare).collect()
     }
 
     /// Records each write in an entry that was, or may have been, applied. Of the refused writes,
     /// records only the first.
-    pub fn record_writes(
-        &self,
-        principal: &Principal,
-        events: Vec<(usize, Event)>,
-        replies: &Result<Replies, ServiceError>,
-    ) {
-        if self.0.is_none() {
-            return;
-        }
+    pub fn record_writes(&self, principal: &Principal, events: Vec<(usize, Event)>, replies: &Result<Replies>) {
+        let Some(trail) = &self.0 else { return };
         for (place, event) in events {
             match replies.as_ref().map(|replies| replies.get(place)) {
-                Ok(Some(Ok(reply))) => self.record_write(principal, Some(event), &Ok(reply.clone())),
-                Err(error) if error.may_be_done() => self.record_write(principal, Some(event), &Err(error.clone())),
+                Ok(Some(Ok(Reply::Claimed(claim) | Reply::Released(claim)))) => {
+                    let (session, token, revision) = (Some(claim.session), Some(claim.token), Some(claim.mod_revision));
+                    trail.record(Event { session, token, revision, ..event });
+                }
+                Ok(Some(Ok(_))) => trail.record(event),
+                Err(error) if error.may_be_done() => trail.record(Event { unsure: true, ..event }),
                 _ => {}
             }
         }

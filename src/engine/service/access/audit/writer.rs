@@ -15,7 +15,6 @@ use crate::proposer::wall_ms;
 /// file is kept beside the member's data.
 const PROGRESS_FILE: &str = ".audit-told";
 
-/// The reason why the audit trail can't be started.
 #[derive(Debug, thiserror::Error)]
 #[error("{} can't be written: {error}", path.display())]
 pub struct AuditError {
@@ -30,18 +29,15 @@ impl Trail {
     /// # Errors
     /// [`AuditError`], if the file can't be opened.
     pub fn begin(log: &AuditLog, member: u64, directory: Option<&PathBuf>) -> Result<(Self, u64), AuditError> {
-        let place = match log {
-            AuditLog::Stderr => Place::Stderr,
-            AuditLog::File(path) => {
-                let opened = Opened::new(path).map_err(|error| AuditError { path: path.clone(), error })?;
-                Place::File { path: path.clone(), opened }
-            }
+        let file = match log {
+            AuditLog::Stderr => None,
+            AuditLog::File(path) => Some(Opened::new(path).map_err(|error| AuditError { path: path.clone(), error })?),
         };
         let progress = directory.map(|directory| directory.join(PROGRESS_FILE));
         let before = progress.as_deref().and_then(read_progress).unwrap_or_default();
         let trail = Self::default();
         let (queue, mut writer) =
-            (trail.queue(), Writer { member, place, progress, progress_file: None, is_broken: false });
+            (trail.queue(), Writer { member, file, progress, progress_file: None, is_broken: false });
         let thread = thread::Builder::new().name("audit".to_owned()).spawn(move || {
             while let Some(batch) = queue.next() {
                 writer.write(&batch);
@@ -59,7 +55,8 @@ fn read_progress(path: &Path) -> Option<u64> {
 
 struct Writer {
     member: u64,
-    place: Place,
+    /// `None` for standard error.
+    file: Option<Opened>,
     progress: Option<PathBuf>,
     /// Opened on first use, because a new member's directory doesn't exist yet at startup.
     progress_file: Option<File>,
@@ -79,13 +76,13 @@ impl Writer {
         }
         if batch.dropped > 0 {
             let what = Some(format!("{} lines are missing here: the disk was too slow for them", batch.dropped));
-            line::add(
-                &mut lines,
-                self.member,
-                &Event { wall_ms: wall_ms(), event: "trail.dropped", what, ..Event::default() },
-            );
+            let dropped = Event { wall_ms: wall_ms(), event: "trail.dropped", what, ..Event::default() };
+            line::add(&mut lines, self.member, &dropped);
         }
-        let written = self.place.write(lines.as_bytes());
+        let written = match &mut self.file {
+            Some(file) => file.append(lines.as_bytes()),
+            None => io::stderr().lock().write_all(lines.as_bytes()),
+        };
         if let Err(error) = &written
             && !self.is_broken
         {
@@ -112,33 +109,9 @@ impl Writer {
     }
 }
 
-enum Place {
-    Stderr,
-    File { path: PathBuf, opened: Opened },
-}
-
-impl Place {
-    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        match self {
-            Self::Stderr => io::stderr().lock().write_all(lines),
-            Self::File { path, opened } => {
-                if !opened.is_at(path) {
-                    // If reopening fails, keep writing to the moved file.
-                    match Opened::new(path) {
-                        Ok(new) => *opened = new,
-                        Err(error) => {
-                            tracing::warn!(%error, "the audit trail can't be reopened, and continues in the file that was moved away")
-                        }
-                    }
-                }
-                opened.file.write_all(lines)
-            }
-        }
-    }
-}
-
 /// An open file with its device and inode numbers.
 struct Opened {
+    path: PathBuf,
     file: File,
     identity: (u64, u64),
 }
@@ -151,11 +124,19 @@ impl Opened {
         }
         let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
         let identity = identity(&file.metadata()?);
-        Ok(Self { file, identity })
+        Ok(Self { path: path.to_owned(), file, identity })
     }
 
-    fn is_at(&self, path: &Path) -> bool {
-        std::fs::metadata(path).is_ok_and(|found| identity(&found) == self.identity)
+    fn append(&mut self, lines: &[u8]) -> io::Result<()> {
+        if !std::fs::metadata(&self.path).is_ok_and(|found| identity(&found) == self.identity) {
+            match Self::new(&self.path) {
+                Ok(new) => *self = new,
+                Err(error) => {
+                    tracing::warn!(%error, "the audit trail can't be reopened, and continues in the file that was moved away")
+                }
+            }
+        }
+        self.file.write_all(lines)
     }
 }
 

@@ -22,9 +22,6 @@ impl Lasting {
     }
 
     /// Checks the permission again if the rules have changed.
-    ///
-    /// # Errors
-    /// [`ServiceError::Forbidden`].
     pub fn check(&mut self) -> Result<(), ServiceError> {
         let now = self.replica.rules();
         if now.rules != self.rules {

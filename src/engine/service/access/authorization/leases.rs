@@ -23,7 +23,10 @@ use ringfence_core::{
 };
 
 use super::{Guarded, Need, Principal, needs::put_keys};
-use crate::{errors::ServiceError, member::Member};
+use crate::{
+    errors::{Result, ServiceError},
+    member::Member,
+};
 
 /// The key or claim that a request binds to a session.
 #[derive(Clone, Copy)]
@@ -44,10 +47,10 @@ impl Binds<'_> {
     }
 }
 
-type Check<'a> = dyn FnMut(SessionId, Binds<'_>) -> Result<(), ServiceError> + 'a;
+type Check<'a> = dyn FnMut(SessionId, Binds<'_>) -> Result<()> + 'a;
 
 /// Calls `check` for each session that a request names, and stops at the first error.
-fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceError> {
+fn each_session(request: &Request, check: &mut Check<'_>) -> Result<()> {
     if let Some(id) = request.id {
         check(id.session, Binds::Nothing)?;
     }
@@ -75,7 +78,7 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
     }
 }
 
-fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<(), ServiceError> {
+fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<()> {
     txn.then.iter().chain(&txn.otherwise).try_for_each(|op| match op {
         Op::Put(put) => put.session.map_or(Ok(()), |session| check(session, Binds::Key(put))),
         Op::Txn(inner) => each_session_of(inner, check),
@@ -88,7 +91,7 @@ fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<(), ServiceError>
 ///
 /// # Errors
 /// [`Refusal::SessionForeign`]; [`ServiceError::Forbidden`] if the caller isn't logged in.
-pub(super) async fn allow(member: &Member, principal: &Principal, request: &Request) -> Result<(), ServiceError> {
+pub(super) async fn allow(member: &Member, principal: &Principal, request: &Request) -> Result<()> {
     if principal.has_the_machine() || names_only_own(member, principal, request) {
         return Ok(());
     }
@@ -118,13 +121,7 @@ fn owns(member: &Member, principal: &Principal, session: &SessionOwnerAnswer) ->
         && (!principal.name().is_empty() || principal.has(&member.replica, &Need::Login))
 }
 
-fn may_act_for(
-    member: &Member,
-    principal: &Principal,
-    state: &State,
-    id: SessionId,
-    binds: Binds<'_>,
-) -> Result<(), ServiceError> {
+fn may_act_for(member: &Member, principal: &Principal, state: &State, id: SessionId, binds: Binds<'_>) -> Result<()> {
     let lease = match state.read(&SessionOwner(id)) {
         Ok(session) if is_lease(&session) && !owns(member, principal, &session) => session,
         // Only leases are checked here. The state machine checks other kinds of session, and
@@ -149,7 +146,7 @@ fn may_use(
     state: &State,
     id: SessionId,
     lease: &SessionOwnerAnswer,
-) -> Result<(), ServiceError> {
+) -> Result<()> {
     if principal.name().is_empty() {
         principal.authorize(&member.replica, &[Need::Login])?;
     }
@@ -163,11 +160,7 @@ fn may_use(
 ///
 /// # Errors
 /// As [`allow()`]; [`ServiceError::Unidentified`] for a deleted user.
-pub(crate) async fn allow_renewal(
-    member: &Member,
-    principal: &Principal,
-    ids: &[SessionId],
-) -> Result<(), ServiceError> {
+pub(crate) async fn allow_renewal(member: &Member, principal: &Principal, ids: &[SessionId]) -> Result<()> {
     if principal.has_the_machine() {
         return Ok(());
     }
@@ -193,12 +186,7 @@ pub(crate) fn find_attached(member: &Member, ids: &[SessionId]) -> Option<Sessio
 }
 
 /// Checks that the caller may renew one session. Returns `None` if there is no such session.
-fn may_renew_one(
-    member: &Member,
-    principal: &Principal,
-    state: &State,
-    id: SessionId,
-) -> Option<Result<(), ServiceError>> {
+fn may_renew_one(member: &Member, principal: &Principal, state: &State, id: SessionId) -> Option<Result<()>> {
     let name = principal.name();
     if name.is_empty() {
         let session = state.read(&SessionOwner(id)).ok()?;
@@ -223,10 +211,8 @@ fn acts_for(state: &State, principal: &str, session: SessionId) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTerm(pub SessionId);
 
-/// The answer to [`SessionTerm`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTermAnswer {
-    /// The session's TTL, in milliseconds.
     pub ttl_ms: u64,
     /// The time until the session expires, in milliseconds on the state's clock.
     pub remaining_ms: u64,
@@ -246,7 +232,6 @@ impl Query for SessionTerm {
 pub struct SessionIds {
     /// The last id of the previous page; 0 for the first page.
     pub after: u64,
-    /// Maximum number of ids.
     pub limit: usize,
 }
 

@@ -3,22 +3,18 @@
 use bytes::Bytes;
 use ringfence_core::{
     Claim, Command, Mode, Op, OpenSession, Put, PutClaim, Refusal, RequestId, SessionId, SessionKind, Txn, Which,
-    access::{AccessChange, User},
+    access::AccessChange,
 };
 
-use super::{
-    Principal, SessionIds, SessionTerm,
-    tests::{apply, enforce, role, rule, service},
-};
-use crate::{Freshness, Service, ServiceError, proposer::fake::FakeCluster};
+use super::{Principal, SessionIds, SessionTerm};
+use crate::{Freshness, Service, ServiceError, fake::*};
 
 const LEASE: SessionId = SessionId(77);
 
 /// Enforces rules under which alice may use `a/`, bob may use `b/`, and carol may use both
 /// prefixes. The user root may use all keys, and anonymous clients may use `free/`.
 fn users() -> (FakeCluster, impl Fn(&str) -> Service) {
-    let (cluster, service) = service();
-    enforce(&cluster, vec![rule("a/", "rwl")]);
+    let (cluster, by) = enforcing(vec![rule("a/", "rwl")]);
     let rules = [
         ("bob", vec![rule("b/", "rwl")]),
         ("carol", vec![rule("a/", "rwl"), rule("b/", "rwl")]),
@@ -26,10 +22,9 @@ fn users() -> (FakeCluster, impl Fn(&str) -> Service) {
     ];
     for (name, rules) in rules {
         let of = format!("role of {name}");
-        let user = User { name: name.to_owned(), password: Bytes::new(), roles: vec![of.clone()] };
-        apply(&cluster, vec![role(&of, rules), Command::ChangeAccess(AccessChange::PutUser(user))]);
+        cluster.apply([role(&of, rules), user(name, &of)]);
     }
-    (cluster, move |name| service.for_principal(Principal::named(name)))
+    (cluster, by)
 }
 
 async fn grant(by: &Service) {
@@ -39,10 +34,6 @@ async fn grant(by: &Service) {
 
 fn bound(key: &'static str) -> Put {
     Put { session: Some(LEASE), ..Put::new(key, "v") }
-}
-
-fn txn(then: Vec<Op>) -> Command {
-    Command::Txn(Txn { then, ..Txn::default() })
 }
 
 fn claim(name: &'static str) -> Claim {
@@ -109,7 +100,7 @@ async fn anonymous_clients_cannot_act_for_a_users_lease() {
     is_foreign(nobody.renew(vec![LEASE]).await);
     is_foreign(nobody.write(Command::CloseSession { id: LEASE }, None).await);
     is_foreign(nobody.write(txn(vec![Op::Put(bound("free/x"))]), None).await);
-    apply(&cluster, vec![Command::ChangeAccess(AccessChange::DeleteUser(String::new()))]);
+    cluster.apply([Command::ChangeAccess(AccessChange::DeleteUser(String::new()))]);
     let anonymous = |error| assert!(matches!(error, ServiceError::Forbidden { principal, .. } if principal.is_empty()));
     anonymous(nobody.renew(vec![LEASE]).await.unwrap_err());
     anonymous(nobody.write(Command::CloseSession { id: LEASE }, None).await.unwrap_err());
@@ -166,7 +157,7 @@ async fn a_deleted_user_cannot_renew_its_sessions() {
     let carol = by("").for_principal(Principal::proven("carol", u64::MAX, Box::new(|_| true)));
     let id = carol.open_session(10_000, String::new(), None).await.unwrap();
     assert_eq!(carol.renew(vec![id]).await.unwrap(), [Some(10_000)]);
-    apply(&cluster, vec![Command::ChangeAccess(AccessChange::DeleteUser("carol".to_owned()))]);
+    cluster.apply([Command::ChangeAccess(AccessChange::DeleteUser("carol".to_owned()))]);
     let refused = carol.renew(vec![id]).await;
     assert!(matches!(refused, Err(ServiceError::Unidentified(_))), "{refused:?}");
 }

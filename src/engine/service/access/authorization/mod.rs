@@ -17,9 +17,9 @@ mod leases;
 #[cfg(test)]
 mod leases_tests;
 mod needs;
-mod principal;
+pub(super) mod principal;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use ringfence_core::{
     Caller, Command, Op, Refusal, Reply, Request, SessionId, Span, Txn,
@@ -27,8 +27,6 @@ use ringfence_core::{
     query::{FirstAnswer, Session, SessionView},
 };
 
-#[cfg(not(madsim))]
-pub(crate) use self::principal::now;
 pub use self::{
     lasting::Lasting,
     leases::{SessionIds, SessionTerm, SessionTermAnswer},
@@ -39,23 +37,19 @@ pub(crate) use self::{
     leases::{allow_renewal, find_attached},
     needs::everything,
 };
-use crate::{errors::ServiceError, headers::Header, member::Member};
+use crate::{
+    errors::{Result, ServiceError},
+    member::{Header, Member},
+};
 
 /// Checks the caller's permissions against the locally applied state.
-///
-/// # Errors
-/// [`ServiceError::Forbidden`], [`ServiceError::Unidentified`].
-pub(crate) fn check(member: &Member, principal: &Principal, request: &dyn Guarded) -> Result<(), ServiceError> {
+pub(crate) fn check(member: &Member, principal: &Principal, request: &dyn Guarded) -> Result<()> {
     if member.replica.rules().enforced { principal.authorize(&member.replica, &request.needs()) } else { Ok(()) }
 }
 
 /// Stamps a write with its caller and the rules' revision, and checks the caller's permissions.
 /// Returns the request to propose.
-pub(crate) async fn allow(
-    member: &Member,
-    principal: &Principal,
-    request: &mut Request,
-) -> Result<Request, ServiceError> {
+pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut Request) -> Result<Request> {
     let InForceAnswer { rules, enforced } = member.replica.rules();
     // If the cluster has no rules, omit the caller, so that older members can decode the request.
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
@@ -76,7 +70,7 @@ pub(crate) async fn allow(
 /// Answers a write that [`allow()`] refused. If the write is a retry, and its first attempt was
 /// applied while the rules still allowed it, returns that attempt's reply. Returning the error in
 /// that case would wrongly tell the caller that the write had failed.
-pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply, ServiceError> {
+pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply> {
     let is_forbidden =
         matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
     match is_forbidden.then(|| member.replica.read(&FirstAnswer(request))) {
@@ -121,9 +115,9 @@ pub(crate) fn read_session(
     member: &Member,
     principal: &Principal,
     id: SessionId,
-) -> Result<Result<(SessionView, Header), Refusal>, ServiceError> {
+) -> Result<Result<(SessionView, Header), Refusal>> {
     check(member, principal, &Need::Login)?;
-    let found = member.headers.read(&Session(id));
+    let found = member.read(&Session(id));
     if let (Ok((view, _)), Err(_)) = (&found, check(member, principal, &Need::Read(everything()))) {
         let keys: Vec<Need> = view.keys.iter().map(|key| Need::Read(Span::Key(key.clone()))).collect();
         check(member, principal, &keys).map_err(|error| match error {

@@ -13,12 +13,9 @@ use ringfence_core::{
     tree::{Action, Children, Node, ROOT_KEY, TreeOp, key_of},
 };
 
-/// A permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Permission to read all of these keys.
     Read(Span),
-    /// Permission to write all of these keys.
     Write(Span),
     /// Permission to claim all of these lock names.
     Lock(Span),
@@ -29,7 +26,6 @@ pub enum Need {
     Login,
     /// The caller must be a user with a role.
     Role,
-    /// Permission to administer the cluster.
     Admin,
 }
 
@@ -39,7 +35,6 @@ pub enum Need {
     note = "the core's queries implement it in src/engine/service/access/authorization/needs.rs; combine several queries in a tuple"
 )]
 pub trait Guarded {
-    /// Returns all required permissions.
     fn needs(&self) -> Vec<Need>;
 }
 
@@ -263,7 +258,6 @@ impl Guarded for Vec<Need> {
     }
 }
 
-/// All keys.
 pub(crate) fn everything() -> Span {
     Span::From(bytes::Bytes::new())
 }

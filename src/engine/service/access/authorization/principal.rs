@@ -7,7 +7,11 @@ use ringfence_core::access::{Grants, GrantsOf, UserNamed};
 use ringfence_replica::Replica;
 
 use super::needs::Need;
-use crate::{errors::ServiceError, proposer::wall_ms, telemetry::trace::Trace};
+use crate::{
+    errors::ServiceError,
+    proposer::wall_ms,
+    telemetry::trace::{Trace, TraceSpan},
+};
 
 /// The caller of a request. Clones share one cache of the caller's grants.
 #[derive(Clone, Default)]
@@ -31,7 +35,6 @@ pub type Recheck = Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
 
 #[derive(Default)]
 struct Identity {
-    /// The user's name; empty for an anonymous caller.
     name: String,
     has_the_machine: bool,
     /// The reason why the caller's credentials were rejected, if they were.
@@ -75,8 +78,7 @@ impl Principal {
 
     /// Creates the principal for a caller with the machine token, who may do everything. Operators
     /// use that token to recover from a lockout.
-    #[cfg(any(test, not(madsim)))]
-    pub(crate) fn of_the_machine() -> Self {
+    pub fn of_the_machine() -> Self {
         Identity { has_the_machine: true, ..Identity::default() }.into()
     }
 
@@ -86,15 +88,18 @@ impl Principal {
         Identity { rejected: Some(why.into()), ..Identity::default() }.into()
     }
 
-    /// Returns the same caller with this trace attached.
     #[must_use]
     pub fn in_trace(self, trace: Option<Trace>) -> Self {
         Self { trace: trace.map(Arc::new), ..self }
     }
 
-    /// The request's trace, if it has one.
     pub fn trace(&self) -> Option<Trace> {
         self.trace.as_deref().copied()
+    }
+
+    /// Starts a span in the request's trace, if that is recorded.
+    pub(crate) fn span(&self) -> Option<TraceSpan> {
+        self.trace()?.span(std::time::Instant::now())
     }
 
     /// The user's name; empty for an anonymous caller.
@@ -114,9 +119,6 @@ impl Principal {
     }
 
     /// Checks the caller's credentials against the locally applied state.
-    ///
-    /// # Errors
-    /// [`ServiceError::Unidentified`].
     pub(crate) fn check(&self, replica: &Replica) -> Result<(), ServiceError> {
         let unidentified = |why| Err(ServiceError::Unidentified(why));
         let Identity { rejected, until, leeway, proof, recheck, .. } = &*self.identity;

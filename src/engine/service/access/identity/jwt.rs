@@ -13,7 +13,6 @@ use crate::access::{
     issuer::JwtSettings,
 };
 
-/// An issuer whose tokens are accepted.
 pub struct Issuer(ringfence_jwt::Issuer);
 
 impl Issuer {
@@ -56,10 +55,8 @@ mod tests {
     use super::*;
     use crate::{
         Service,
-        access::authorization::{
-            Need, now,
-            tests::{enforce, service},
-        },
+        access::authorization::{Need, principal::now},
+        fake::enforcing,
     };
 
     /// A test issuer that signs tokens.
@@ -154,8 +151,7 @@ mod tests {
         let (old, new) = (Giver::new(), Giver::new());
         let file = tempfile::NamedTempFile::new().unwrap();
         let issuer = issuer(file.path(), &[&old, &new]);
-        let (cluster, service) = service();
-        enforce(&cluster, Vec::new());
+        let service = enforcing(Vec::new()).1("");
         let by = |giver: &Giver| service.for_principal(issuer.principal(&giver.give("ES256", &good_claims())).unwrap());
         let (by_old, by_new) = (by(&old), by(&new));
         let is_taken = |by: &Service| by.check_locally(&Need::Login).is_ok();

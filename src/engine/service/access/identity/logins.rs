@@ -23,14 +23,13 @@ use ring::{
     rand::SystemRandom,
 };
 use ringfence_core::access::User;
-use ringfence_replica::blocking;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::sleep,
-};
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::passwords::{PASSWORD_BYTES_MAX, Password};
-use crate::{limits::RETRY_AFTER_MS, reader::ReadError};
+use crate::{
+    limits::RETRY_AFTER_MS,
+    reader::{ReadError, in_turn},
+};
 
 /// The minimum and maximum for the number of concurrent password checks. Each check takes a CPU and
 /// 19 MiB.
@@ -44,7 +43,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(5 * 60);
 const REMEMBERED_MAX: usize = 4096;
 
 /// Checks passwords, with a concurrency limit and a cache.
-pub(super) struct Logins {
+pub(crate) struct Logins {
     turns: Arc<Semaphore>,
     places: Semaphore,
     /// The MAC key. `None` if the system provides no random numbers, which disables the cache.
@@ -74,9 +73,6 @@ impl Default for Logins {
 impl Logins {
     /// Verifies a user's password, and returns `None` if the password is wrong. Waits if too many
     /// checks are already running. Cancel safe.
-    ///
-    /// # Errors
-    /// [`ReadError::Overloaded`], [`ReadError::Stopping`].
     pub async fn open(&self, user: &User, password: String) -> Result<Option<Arc<Password>>, ReadError> {
         // Reject the password without hashing: no stored password is this long.
         if password.len() > PASSWORD_BYTES_MAX {
@@ -88,7 +84,7 @@ impl Logins {
         }
         let overloaded = ReadError::Overloaded { retry_after_ms: RETRY_AFTER_MS };
         let _place = self.places.try_acquire().map_err(|_| overloaded)?;
-        let turn = self.turn().await?;
+        let turn = self.turns.clone().acquire_owned().await;
         // Another login of the same user may have filled the cache meanwhile.
         if let Some(cached) = self.cached(mac.as_ref()) {
             return Ok(Some(cached));
@@ -102,15 +98,8 @@ impl Logins {
     }
 
     /// Runs other work that is as expensive as a password check, under the same limit.
-    ///
-    /// # Errors
-    /// [`ReadError::Stopping`].
     pub async fn in_turn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ReadError> {
-        in_turn(self.turn().await?, work).await
-    }
-
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, ReadError> {
-        self.turns.clone().acquire_owned().await.map_err(|_| ReadError::Stopping)
+        in_turn(self.turns.clone().acquire_owned().await, work).await
     }
 
     /// The MAC of the password and the user's whole record. Each part is prefixed with its length.
@@ -145,20 +134,6 @@ impl Logins {
         }
         remembered.insert(mac, Remembered { password, since: Instant::now() });
     }
-}
-
-/// Runs `work` on a blocking thread. The permit is held until the work ends, even if the caller is
-/// cancelled.
-async fn in_turn<T: Send + 'static>(
-    turn: OwnedSemaphorePermit,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ReadError> {
-    let work = move || {
-        let done = work();
-        drop(turn);
-        done
-    };
-    blocking(work).await.map_err(|_| ReadError::Stopping)
 }
 
 /// Periodically evicts expired entries. Returns when the cache is empty.

@@ -15,7 +15,6 @@ use super::tokens::encoded;
 
 /// The token's file name in the data directory.
 const FILE: &str = ".machine-token";
-/// The prefix of machine tokens.
 const BEGINNING: &str = "rfm.";
 
 /// Writes a new token, which is valid until the server restarts.

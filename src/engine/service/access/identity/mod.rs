@@ -11,22 +11,22 @@
 mod jwt;
 mod logins;
 mod machine;
-mod passwords;
-mod tokens;
+pub(crate) mod passwords;
+pub(crate) mod tokens;
 
 use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_core::access::{User, UserNamed};
 
+use self::logins::Logins;
 pub use self::{
     jwt::{Issuer, JwtError},
     passwords::PASSWORD_BYTES_MAX,
 };
-use self::{logins::Logins, passwords::Password};
-use super::{audit::Audit, authorization::Principal, issuer::JwtSettings};
-use crate::{ServiceError, member::Member};
+use super::{
+    authorization::{Principal, Rejection},
+    issuer::JwtSettings,
+};
 
 /// Maximum number of cached credentials. The cache avoids verifying a token on each request.
 const CACHED_MAX: usize = 10_000;
@@ -39,13 +39,10 @@ pub struct Identities {
     jwt: Option<Arc<Issuer>>,
     machine: Option<String>,
     cache: Mutex<HashMap<String, Principal>>,
-    logins: Logins,
+    pub(crate) logins: Logins,
 }
 
 /// Validates an issuer's settings and keys.
-///
-/// # Errors
-/// The settings or keys are invalid.
 pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
     Issuer::new(issuer).map(drop)
 }
@@ -64,103 +61,38 @@ impl Identities {
         Self { jwt: jwt.map(Arc::new), machine, ..Self::default() }
     }
 
-    fn by_token(&self, token: &str) -> Principal {
-        if let Some(cached) = self.cache.lock().get(token) {
-            return cached.clone();
-        }
-        let principal = match &self.machine {
-            Some(machine) if machine::is(machine, token) => Principal::of_the_machine(),
-            _ if tokens::is_own(token) => tokens::principal(token),
-            _ => match &self.jwt {
-                // A rejection isn't cached, because the issuer's keys may change soon.
-                Some(issuer) => match issuer.principal(token) {
-                    Ok(principal) => principal,
-                    Err(why) => return Principal::rejected(why),
-                },
-                None => return Principal::rejected("the token wasn't issued by this cluster"),
-            },
+    /// Returns the principal for these credentials. A token takes precedence over a certificate.
+    pub(crate) fn identify(&self, token: Option<&str>, certificate: Option<&str>) -> Principal {
+        let found = match (token, certificate) {
+            (Some(token), _) => self.cached(token, || self.by_token(token)),
+            // Tokens contain no spaces, so this cache key can't collide with a token.
+            (None, Some(name)) => self.cached(&format!("certificate {name}"), || Ok(Principal::named(name))),
+            (None, None) => Ok(Principal::default()),
         };
-        self.remember(token, &principal);
-        principal
+        found.unwrap_or_else(Principal::rejected)
     }
 
-    fn by_certificate(&self, name: &str) -> Principal {
-        // Tokens contain no spaces, so this cache key can't collide with a token.
-        let shown = format!("certificate {name}");
-        if let Some(cached) = self.cache.lock().get(&shown) {
-            return cached.clone();
+    fn by_token(&self, token: &str) -> Result<Principal, Rejection> {
+        match &self.machine {
+            Some(machine) if machine::is(machine, token) => Ok(Principal::of_the_machine()),
+            _ if tokens::is_own(token) => {
+                Ok(tokens::principal(token).unwrap_or_else(|| Principal::rejected("the token is damaged")))
+            }
+            _ => self.jwt.as_ref().ok_or("the token wasn't issued by this cluster")?.principal(token),
         }
-        let principal = Principal::named(name);
-        self.remember(&shown, &principal);
-        principal
     }
 
-    fn remember(&self, shown: &str, principal: &Principal) {
+    /// A rejection isn't cached, because the issuer's keys may change soon.
+    fn cached(&self, shown: &str, find: impl FnOnce() -> Result<Principal, Rejection>) -> Result<Principal, Rejection> {
+        if let Some(cached) = self.cache.lock().get(shown) {
+            return Ok(cached.clone());
+        }
+        let principal = find()?;
         let mut cache = self.cache.lock();
         if cache.len() >= CACHED_MAX {
             cache.clear();
         }
         cache.insert(shown.to_owned(), principal.clone());
-    }
-
-    /// Returns the principal for these credentials. A token takes precedence over a certificate.
-    pub(crate) fn identify(&self, token: Option<&str>, certificate: Option<&str>) -> Principal {
-        match (token, certificate) {
-            (Some(token), _) => self.by_token(token),
-            (None, Some(name)) => self.by_certificate(name),
-            (None, None) => Principal::default(),
-        }
-    }
-
-    /// Checks a user's password, and returns a token that is valid for `life`.
-    pub(crate) async fn login(
-        &self,
-        member: &Member,
-        principal: &Principal,
-        audit: &Audit,
-        user: String,
-        password: String,
-        life: Duration,
-    ) -> Result<String, ServiceError> {
-        let (user, password) = self.check_password(member, principal, audit, user, password).await?;
-        Ok(tokens::give(&user.name, life.min(TOKEN_LIFE_MAX), &password))
-    }
-
-    /// Checks a user's password, and returns a principal that is valid until the password changes.
-    pub(crate) async fn connect(
-        &self,
-        member: &Member,
-        audit: &Audit,
-        user: String,
-        password: String,
-    ) -> Result<Principal, ServiceError> {
-        let (user, _) = self.check_password(member, &Principal::default(), audit, user, password).await?;
-        Ok(Principal::proven(user.name.clone(), u64::MAX, Box::new(move |record| user.password == record)))
-    }
-
-    async fn check_password(
-        &self,
-        member: &Member,
-        principal: &Principal,
-        audit: &Audit,
-        user: String,
-        password: String,
-    ) -> Result<(Arc<User>, Arc<Password>), ServiceError> {
-        // Treat an unknown user as a user with an empty name. This keeps the given name out of the
-        // audit trail, where it doesn't belong because it may be a password typed into the wrong
-        // field. It also makes the refusal take as long as for a wrong password.
-        let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
-        let user = member.replica.read(&UserNamed(user)).unwrap_or_else(nobody);
-        let Some(password) = self.logins.open(&user, password).await? else {
-            let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
-            audit.record_refusal(&Principal::named(&*user.name).in_trace(principal.trace()), &wrong);
-            return Err(wrong);
-        };
-        Ok((user, password))
-    }
-
-    /// Hashes a password into the record that the state stores.
-    pub(crate) async fn password_record(&self, password: String) -> Result<Bytes, ServiceError> {
-        Ok(self.logins.in_turn(move || passwords::record(&password)).await??)
+        Ok(principal)
     }
 }

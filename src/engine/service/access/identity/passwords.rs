@@ -10,7 +10,6 @@ use bytes::Bytes;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use ringfence_core::Refusal;
 
-/// Maximum length of a password.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
 /// The algorithm name at the start of a password record. Records use the usual `$`-separated format
 /// of password hashes.
@@ -20,10 +19,10 @@ const SALT_BYTES: usize = 16;
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
 /// The signing key of a verified password.
-pub(super) struct Password(Ed25519KeyPair);
+pub(crate) struct Password(Ed25519KeyPair);
 
 /// Creates the stored record for a new password.
-pub(super) fn record(password: &str) -> Result<Bytes, Refusal> {
+pub(crate) fn record(password: &str) -> Result<Bytes, Refusal> {
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
         return Err(Refusal::InvalidArgument(format!("a password must have 1 to {PASSWORD_BYTES_MAX} bytes")));
     }

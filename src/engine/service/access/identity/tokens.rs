@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use super::passwords::{self, Password};
-use crate::access::authorization::{Principal, now};
+use crate::access::authorization::principal::{Principal, now};
 
 /// The prefix of this cluster's tokens. It distinguishes them from JWTs, which begin with encoded
 /// JSON.
@@ -19,8 +19,7 @@ pub(super) fn encoded(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Issues a token for this user.
-pub(super) fn give(user: &str, life: Duration, password: &Password) -> String {
+pub(crate) fn give(user: &str, life: Duration, password: &Password) -> String {
     let until = now().saturating_add(life.as_secs());
     let said = [&until.to_be_bytes()[..], user.as_bytes()].concat();
     let signature = password.sign(&[CONTEXT, &said].concat());
@@ -34,11 +33,7 @@ pub(super) fn is_own(token: &str) -> bool {
 
 /// Parses a token into a principal. The token's signature is checked later, against the user's
 /// password record.
-pub(super) fn principal(token: &str) -> Principal {
-    read(token).unwrap_or_else(|| Principal::rejected("the token is damaged"))
-}
-
-fn read(token: &str) -> Option<Principal> {
+pub(super) fn principal(token: &str) -> Option<Principal> {
     let (said, signature) = token.strip_prefix(BEGINNING)?.split_once('.')?;
     let said = URL_SAFE_NO_PAD.decode(said).ok()?;
     let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;

@@ -4,19 +4,15 @@
 use ringfence_core::{SessionId, Token};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Maximum number of holds in a chunk.
 const RECORDS: usize = 512;
 /// Maximum bytes of names, owners and reasons in a chunk.
 const TEXT_BYTES: usize = 32 << 10;
 
-/// How a claim ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// A client released the claim, or deleted the claim's key.
     Released,
-    /// An operator released the claim by force.
     Forced,
-    /// The claim's session expired.
     Expired,
     /// A client closed the claim's session.
     Closed,
@@ -26,7 +22,6 @@ pub enum Ending {
 /// fields: either bytes, or offsets into a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold<T> {
-    /// The lock's name.
     pub name: T,
     /// The description of the claim's session.
     pub owner: T,
@@ -34,17 +29,12 @@ pub struct Hold<T> {
     pub by: T,
     /// The reason for a forced release; may be empty.
     pub reason: T,
-    /// The claim's session.
     pub session: SessionId,
-    /// The fencing token.
     pub token: Token,
-    /// When the claim was made.
     pub claimed_wall_ms: u64,
     /// When the claim got the lock; `None` if it never did.
     pub granted_wall_ms: Option<u64>,
-    /// When the claim ended.
     pub ended_wall_ms: u64,
-    /// Why the claim ended.
     pub ending: Ending,
 }
 
@@ -72,7 +62,8 @@ impl Chunk {
     /// Adds a hold. If the hold doesn't fit, replaces `self` with a new chunk for it, and returns
     /// the old, full chunk.
     pub fn push(&mut self, hold: &Hold<&[u8]>) -> Option<Self> {
-        let is_full = self.records.len() == RECORDS || self.text.len() + text_bytes(hold) > TEXT_BYTES;
+        let bytes = hold.name.len() + hold.owner.len() + hold.by.len() + hold.reason.len();
+        let is_full = self.records.len() == RECORDS || self.text.len() + bytes > TEXT_BYTES;
         let empty = || Self { records: Vec::with_capacity(RECORDS), text: Vec::with_capacity(TEXT_BYTES) };
         let full = is_full.then(|| std::mem::replace(self, empty()));
         let placed = hold.map(|text| {
@@ -92,12 +83,7 @@ impl Chunk {
         records.map(move |(hash, hold)| (*hash, hold.map(text)))
     }
 
-    /// When the newest hold ended.
     pub fn last_wall_ms(&self) -> u64 {
         self.records.last().map_or(0, |(_, hold)| hold.ended_wall_ms)
     }
-}
-
-fn text_bytes(hold: &Hold<&[u8]>) -> usize {
-    hold.name.len() + hold.owner.len() + hold.by.len() + hold.reason.len()
 }

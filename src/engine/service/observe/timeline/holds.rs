@@ -210,7 +210,6 @@ fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
     Some(packed)
 }
 
-/// A snapshot of the history of all locks.
 pub(crate) struct HoldsSnapshot {
     pub(super) chunks: Vec<Arc<Chunk>>,
     /// All forced releases, followed by all expiries. Each group is ordered oldest first.
@@ -218,7 +217,6 @@ pub(crate) struct HoldsSnapshot {
     since_wall_ms: u64,
 }
 
-/// The history of one lock.
 #[derive(Debug, Default)]
 pub struct LockHistory<'a> {
     /// The most recent holds, newest first.

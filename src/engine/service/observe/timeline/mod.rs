@@ -1,5 +1,5 @@
 //! The cluster's recent history, for operators. The history is kept in bounded memory and is used
-//! only for display. This module isn't compiled into the simulation.
+//! only for display.
 //!
 //! - `holds` and `chunk` record the lock claims that have ended.
 //! - `elections` tracks which names clients use as elections.

@@ -45,19 +45,8 @@ const DISK_EVERY: Duration = Duration::from_secs(60);
 
 /// Fills the history until the server stops.
 pub async fn record(history: Arc<History>, account: Account, data_dir: Option<PathBuf>, stopping: Stopping) {
-    let recorder = Recorder {
-        history: history.clone(),
-        account: account.clone(),
-        work: Work::default(),
-        reports: BTreeMap::new(),
-        syncs: BTreeMap::new(),
-        revision: None,
-        was_caught_up: false,
-    };
-    let takeovers = record_takeovers(&history, &*account.node);
-    stopping
-        .run(futures::future::join4(takeovers, recorder.run(), thin(&history), measure_disk(&history, data_dir)))
-        .await;
+    let (takeovers, polls) = (record_takeovers(&history, &*account.node), Recorder::default().run(&history, &account));
+    stopping.run(futures::future::join4(takeovers, polls, thin(&history), measure_disk(&history, data_dir))).await;
 }
 
 /// Tells the other members that this member is shutting down cleanly.
@@ -166,9 +155,8 @@ fn in_words(reason: TakeoverReason) -> &'static str {
 }
 
 /// Polls the members, and aggregates their counters into load samples.
+#[derive(Default)]
 struct Recorder {
-    history: Arc<History>,
-    account: Account,
     /// The cluster's writes, reads and latencies since the last sample.
     work: Work,
     /// The latencies of each member's log syncs since the last sample.
@@ -181,13 +169,13 @@ struct Recorder {
 }
 
 impl Recorder {
-    async fn run(mut self) {
-        let (node, mut step_began) = (self.account.node.clone(), Instant::now());
+    async fn run(mut self, history: &Arc<History>, account: &Account) {
+        let (node, mut step_began) = (account.node.clone(), Instant::now());
         loop {
             let (seen, began) = (node.leadership(), Instant::now());
-            self.poll().await;
+            self.poll(history, account).await;
             if began - step_began >= FINE_STEP {
-                self.sample(began - step_began).await;
+                self.sample(history, account, began - step_began).await;
                 step_began = began;
             }
             let pause = POLL_EVERY.min(FINE_STEP.saturating_sub(step_began.elapsed()));
@@ -197,24 +185,24 @@ impl Recorder {
         }
     }
 
-    async fn poll(&mut self) {
-        let (members, wall_ms) = (Members::new(self.account.clone()), wall_ms());
-        let reports = exchange(&self.history, &*self.account.node, STATUS_TIMEOUT).await;
-        let (statuses, own) = (members.recent_statuses(), self.account.node.status().id);
+    async fn poll(&mut self, history: &History, account: &Account) {
+        let (members, wall_ms) = (Members::new(account.clone()), wall_ms());
+        let reports = exchange(history, &*account.node, STATUS_TIMEOUT).await;
+        let (statuses, own) = (members.recent_statuses(), account.node.status().id);
         let leader = statuses.iter().filter(|status| status.leader == id_of(status)).max_by_key(|status| status.term);
         self.count(leader.filter(|leader| leader.caught_up()).map(|leader| leader.revision), &reports);
 
-        let mut roster = self.history.roster.lock();
+        let mut roster = history.roster.lock();
         if let Some(leader) = leader {
             // Record the takeover here, because leaders that run an older version don't report it.
             roster.took_over(Takeover { term: leader.term, leader: leader.leader, wall_ms, ..Takeover::default() });
         }
-        if let Some((term, motive)) = self.account.node.gave_way() {
+        if let Some((term, motive)) = account.node.gave_way() {
             roster.gave_way(term, motive);
         }
         let listed: Vec<_> = members.all().iter().map(|member| member.id).collect();
         roster.list(wall_ms, &listed.iter().copied().chain([own]).collect::<Vec<_>>(), self.was_caught_up);
-        self.was_caught_up = self.account.readiness.is_caught_up() && listed.contains(&own);
+        self.was_caught_up = account.readiness.is_caught_up() && listed.contains(&own);
         for status in statuses {
             let id = id_of(&status);
             // The status of a member that has just restarted may still be its former process's.
@@ -241,17 +229,17 @@ impl Recorder {
         }
     }
 
-    async fn sample(&mut self, time: Duration) {
-        let (history, replica) = (self.history.clone(), self.account.replica.clone());
+    async fn sample(&mut self, history: &Arc<History>, account: &Account, time: Duration) {
+        let (shared, replica) = (history.clone(), account.replica.clone());
         let waiters = blocking(move || {
             let (_, state) = replica.state();
-            history.elections.review(&state);
-            Waiters::count(&state, &history.elections.names())
+            shared.elections.review(&state);
+            Waiters::count(&state, &shared.elections.names())
         });
         let Ok(waiters) = waiters.await else { return };
-        self.history.samples.lock().push(wall_ms(), &Work { time, ..std::mem::take(&mut self.work) }, waiters);
+        history.samples.lock().push(wall_ms(), &Work { time, ..std::mem::take(&mut self.work) }, waiters);
         let syncs = std::mem::take(&mut self.syncs);
-        for (id, member) in &mut self.history.roster.lock().members {
+        for (id, member) in &mut history.roster.lock().members {
             member.sync_p99_ms = syncs.get(id).and_then(Latencies::p99_ms).or(member.sync_p99_ms);
         }
     }

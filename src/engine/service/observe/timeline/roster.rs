@@ -10,16 +10,13 @@ use ringfence_proto::{
 /// Maximum number of state changes kept per member. The same limit applies to the events of all
 /// members together. It is enough for one change a minute for a day.
 const CHANGES_MAX: usize = 1440;
-/// Maximum number of leader changes kept.
 const TAKEOVERS_MAX: usize = 100;
 /// A member that has never answered counts as down only after this long, since members start one
 /// after another.
 const START_GRACE_MS: u64 = 10_000;
 
-/// A member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// The member is the leader.
     Leads,
     /// The member answers, and isn't the leader.
     Up,
@@ -29,7 +26,6 @@ pub enum MemberState {
     Down,
 }
 
-/// The kind of a [`MemberEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// The member stopped answering.
@@ -40,20 +36,15 @@ pub enum MemberChange {
     Up,
     /// The member was restarted. The field is its new version, if the version has changed.
     Restarted(Option<String>),
-    /// The member joined the cluster.
     Added,
-    /// The member left the cluster.
     Removed,
 }
 
-/// A change of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberEvent {
     /// When the change happened, by the recording member's wall clock.
     pub wall_ms: u64,
-    /// The id of the member that changed.
     pub node: u64,
-    /// The change.
     pub change: MemberChange,
 }
 
@@ -84,7 +75,6 @@ struct Answer {
 }
 
 impl MemberRecord {
-    /// The member's current state.
     pub fn state(&self) -> Option<MemberState> {
         self.states.back().map(|(_, state)| *state)
     }

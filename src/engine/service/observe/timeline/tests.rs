@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Entry, Grant, OpenSession, Outcome, Request, SessionId, Span, Tenure, Which, levels::LEVEL_NEWEST,
+    Claim, Command, Entry, Grant, OpenSession, Outcome, SessionId, Span, Tenure, Which, levels::LEVEL_NEWEST,
 };
 use ringfence_proto::{peer::Report, v1::MemberStatus};
 use ringfence_replica::{Observer, Replica};
@@ -13,11 +13,13 @@ use super::{
     load::{FINE_STEP, Latencies, Samples, Work},
     waiters::Waiters,
 };
-use crate::observe::keyset::KeySet;
+use crate::{
+    fake::{close, entry},
+    observe::keyset::KeySet,
+};
 
 fn apply(replica: &Replica, ms: u64, commands: impl IntoIterator<Item = Command>) -> Outcome {
-    let entry = Entry { clock_ms: ms, wall_ms: ms, requests: commands.into_iter().map(Request::from).collect() };
-    let outcome = replica.apply(replica.applied() + 1, Some(&entry));
+    let outcome = replica.apply(replica.applied() + 1, Some(&Entry { clock_ms: ms, ..entry(ms, commands) }));
     assert!(outcome.replies.iter().all(Result::is_ok), "{outcome:?}");
     outcome
 }
@@ -35,7 +37,6 @@ fn holds_from_before_a_snapshot_end_with_their_times_and_causes() {
     let history = History::follow(&replica);
     replica.install(2, before.state().1);
 
-    let close = |id| Command::CloseSession { id: SessionId(id) };
     let release = Command::Release { name: "l".into(), session: SessionId(1), which: Which::Suffix(Bytes::new()) };
     let token = apply(&replica, 20, [release, close(1), close(5)]).granted[0].token;
     apply(&replica, 50, [Command::ForceRelease { name: "l".into(), token, reason: "hung".to_owned() }]);

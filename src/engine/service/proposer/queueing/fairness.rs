@@ -12,7 +12,6 @@ use crate::proposer::group::{Group, Origin, Size};
 /// many skips, the entry is sent as it is.
 const PASSED_MAX: usize = 16;
 
-/// The groups that wait.
 #[derive(Default)]
 pub struct Turns {
     /// The sub-queue ("line") of each origin. No line is empty.
@@ -21,7 +20,7 @@ pub struct Turns {
     order: VecDeque<Origin>,
     /// An emptied line's allocation, kept for reuse. Usually only one line exists at a time.
     spare: VecDeque<Group>,
-    size: Size,
+    pub size: Size,
 }
 
 #[derive(Default)]
@@ -31,14 +30,8 @@ struct Line {
 }
 
 impl Turns {
-    /// Whether no group is queued.
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty()
-    }
-
-    /// The size of all queued groups.
-    pub fn size(&self) -> Size {
-        self.size
     }
 
     /// Iterates over all groups, one user after another.
@@ -72,8 +65,8 @@ impl Turns {
                 place.insert(Line { groups: std::mem::take(&mut self.spare), size: Size::default() })
             }
         };
-        self.size += group.size();
-        line.size += group.size();
+        self.size = self.size + group.size();
+        line.size = line.size + group.size();
         line
     }
 
@@ -92,9 +85,9 @@ impl Turns {
                 }
                 continue;
             };
-            size += group.size();
-            self.size -= group.size();
-            line.size -= group.size();
+            size = size + group.size();
+            self.size = self.size - group.size();
+            line.size = line.size - group.size();
             taken.push(group);
             if !line.groups.is_empty() {
                 self.order.push_back(origin);
@@ -115,8 +108,8 @@ impl Turns {
         let (_, longest) = principals.max_by_key(|(_, line)| line.size.share_of(budget))?;
         let last =
             longest.groups.pop_back_if(|last| (longest.size - last.size()).share_of(budget) >= own.share_of(budget))?;
-        longest.size -= last.size();
-        self.size -= last.size();
+        longest.size = longest.size - last.size();
+        self.size = self.size - last.size();
         Some(last)
     }
 
@@ -128,8 +121,8 @@ impl Turns {
                 std::mem::take(&mut line.groups).into_iter().partition(&matches);
             line.groups = stay;
             for group in gone {
-                line.size -= group.size();
-                self.size -= group.size();
+                line.size = line.size - group.size();
+                self.size = self.size - group.size();
                 out.push(group);
             }
         }

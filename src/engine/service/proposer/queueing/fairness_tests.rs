@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-use ringfence_core::{Command, Op, Put, Request, Txn};
+use ringfence_core::{Op, Put};
 use tokio::sync::oneshot;
 
 use super::{
     lanes::{Kind, Lanes},
     queue::{ENTRY_REQUESTS_MAX, Queue},
 };
-use crate::proposer::group::{Group, Origin, Size};
+use crate::{
+    fake::txn,
+    proposer::group::{Group, Origin, Size},
+};
 
 fn group(name: &str, requests: usize, value: &str) -> Group {
-    let put = Put::new("key", value.to_owned());
-    let request = Request::from(Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
+    let request = txn([Op::Put(Put::new("key", value.to_owned()))]).into();
     let origin = if name.is_empty() { Origin::Members } else { Origin::Principal(name.to_owned()) };
     Group::new(vec![request; requests], origin, Duration::from_secs(5), oneshot::channel().0)
 }
@@ -32,10 +34,7 @@ fn named(groups: &[Group]) -> Vec<(&'static str, usize)> {
 async fn one_users_write_overtakes_thousands_of_another_users() {
     let lanes = Lanes::default();
     let queue = lanes.of(Kind::Data);
-    let mut refused = 0;
-    for _ in 0..20_000 {
-        refused += queue.push(group("alice", 1, "v")).len();
-    }
+    let refused: usize = (0..20_000).map(|_| queue.push(group("alice", 1, "v")).len()).sum();
     assert_eq!(refused, 20_000 - Kind::Data.budget().requests);
     // The queue is full, so the user with the most queued writes loses its newest one.
     assert_eq!(named(&queue.push(group("bob", 1, "v"))), [("alice", 1)]);

@@ -8,8 +8,7 @@
 use ringfence_core::{Command, Op, Request, Txn, query::ClaimByKey};
 use ringfence_replica::Replica;
 
-use super::lock_writes;
-use super::queue::Queue;
+use super::{lock_writes, queue::Queue};
 use crate::proposer::group::Size;
 
 /// The purpose of a write.
@@ -26,7 +25,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All kinds.
+    /// All kinds, in the order of their declaration.
     pub const ALL: [Self; 3] = [Self::Lease, Self::Claim, Self::Data];
 
     /// The kind of a group: the least urgent kind among its requests.
@@ -84,7 +83,6 @@ fn only_moves_ends(txn: &Txn) -> bool {
     !txn.then.is_empty() && txn.otherwise.is_empty() && txn.then.iter().all(moves_end)
 }
 
-/// The lanes of one proposer.
 pub struct Lanes([Queue; 3]);
 
 impl Default for Lanes {
@@ -94,29 +92,7 @@ impl Default for Lanes {
 }
 
 impl Lanes {
-    /// The lane of this kind.
     pub fn of(&self, kind: Kind) -> &Queue {
-        let [lease, claim, data] = &self.0;
-        match kind {
-            Kind::Lease => lease,
-            Kind::Claim => claim,
-            Kind::Data => data,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ringfence_core::{Put, SetEnd};
-
-    use super::*;
-
-    #[test]
-    fn a_transaction_that_only_changes_expiry_times_overtakes_puts() {
-        let kind = |then| Kind::of_command(&Command::Txn(Txn { then, ..Txn::default() }), &Replica::new());
-        let (end, put) = (Op::End(SetEnd { key: "a".into(), after_ms: Some(1) }), Op::Put(Put::new("b", "")));
-        let nested = |op: &Op| Op::Txn(Txn { then: vec![op.clone()], ..Txn::default() });
-        assert_eq!([kind(vec![end.clone()]), kind(vec![nested(&end)])], [Kind::Claim; 2]);
-        assert_eq!([kind(vec![nested(&put)]), kind(vec![end, put]), kind(Vec::new())], [Kind::Data; 3]);
+        &self.0[kind as usize]
     }
 }

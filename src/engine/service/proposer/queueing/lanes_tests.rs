@@ -1,66 +1,40 @@
-//! Tests of the lanes that etcd's releases take.
+//! Tests of the lanes that transactions take.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use ringfence_core::{
-    Claim, Command, Delete, Entry, Mode, Op, OpenSession, Put, Reply, Request, SessionId, Span, Txn, levels::LEVEL_ETCD,
-};
+use ringfence_core::{Claim, Command, Delete, Op, Put, Reply, SessionId, SetEnd, Span, Txn, levels::LEVEL_ETCD};
+use ringfence_replica::Replica;
 use tokio::time::sleep;
 
-use crate::proposer::fake::{FakeCluster, ME, fake_cluster};
+use super::lanes::Kind;
+use crate::fake::*;
 
-fn txn(op: Op) -> Request {
-    Command::Txn(Txn { then: vec![op], ..Txn::default() }).into()
-}
-
-fn delete(key: Bytes) -> Request {
-    txn(Op::Delete(Delete { release_claims: true, ..Delete::new(Span::Key(key)) }))
-}
-
-fn claim(name: &'static str, session: u64) -> Request {
-    let (name, session, suffix, value) = (name.into(), SessionId(session), Bytes::new(), Bytes::new());
-    Command::Claim(Claim {
-        name,
-        session,
-        suffix,
-        mode: Mode::Exclusive,
-        value,
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    })
-    .into()
-}
-
-/// Takes a lock, and returns the owner's key.
-fn held_key(cluster: &FakeCluster) -> Bytes {
-    let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, "")).into();
-    let requests = vec![Command::RaiseLevel { level: LEVEL_ETCD }.into(), open(7), claim("held", 7)];
-    let replies = cluster.fake.apply(&Entry { requests, ..Entry::default() });
-    let Ok(Reply::Claimed(owner)) = &replies[2] else { panic!("{replies:?}") };
-    owner.key.clone()
-}
-
-/// Proposes the requests one by one, without waiting for their answers.
-async fn send(cluster: &FakeCluster, requests: impl IntoIterator<Item = Request>) {
-    for request in requests {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move { proposer.propose_one(request).await });
-        sleep(Duration::from_millis(60)).await;
-    }
+#[test]
+fn a_transaction_that_only_changes_expiry_times_overtakes_puts() {
+    let kind = |then: Vec<Op>| Kind::of(&[txn(then).into()], &Replica::new());
+    let (end, put) = (Op::End(SetEnd { key: "a".into(), after_ms: Some(1) }), Op::Put(Put::new("b", "")));
+    let nested = |op: &Op| Op::Txn(Txn { then: vec![op.clone()], ..Txn::default() });
+    assert_eq!([kind(vec![end.clone()]), kind(vec![nested(&end)])], [Kind::Claim; 2]);
+    assert_eq!([kind(vec![nested(&put)]), kind(vec![end, put]), kind(Vec::new())], [Kind::Data; 3]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_release_waits_with_the_claims_and_never_with_puts() {
     let cluster = fake_cluster(ME, 0);
-    let release = delete(held_key(&cluster));
-    let (put, other) = (txn(Op::Put(Put::new("key", ""))), delete("key".into()));
+    let claim = |name: &'static str| Command::Claim(Claim::new(name, SessionId(7)));
+    let delete = |key| txn([Op::Delete(Delete { release_claims: true, ..Delete::new(Span::Key(key)) })]);
+    let replies = cluster.apply([Command::RaiseLevel { level: LEVEL_ETCD }, open(7, 10_000), claim("held")]);
+    let Reply::Claimed(owner) = &replies[2] else { panic!("{replies:?}") };
+    let (release, other) = (delete(owner.key.clone()), delete("key".into()));
     // The first two requests are overdue, so that the others queue.
-    let busy = [claim("a", 7), put.clone()];
-    send(&cluster, busy.into_iter().chain([release.clone(), other.clone(), claim("b", 7), put.clone()])).await;
+    for request in [claim("a"), put("key"), release.clone(), other.clone(), claim("b"), put("key")] {
+        cluster.spawn(request);
+        sleep(Duration::from_millis(60)).await;
+    }
     cluster.fake.proposal_permits.add_permits(100);
     sleep(Duration::from_millis(100)).await;
     let entries: Vec<_> = cluster.fake.entries.lock().iter().map(|entry| entry.requests.clone()).collect();
-    assert!(entries.contains(&vec![release, claim("b", 7)]) && entries.contains(&vec![other, put]), "{entries:?}");
+    for together in [[release, claim("b")], [other, put("key")]] {
+        assert!(entries.contains(&entry(0, together).requests), "{entries:?}");
+    }
 }

@@ -17,7 +17,6 @@ pub const ENTRY_REQUESTS_MAX: usize = 128;
 /// milliseconds at 1 Gbit/s, far below the election timeout.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 
-/// The groups that wait.
 pub struct Queue {
     budget: Size,
     waiting: Mutex<Turns>,
@@ -25,7 +24,6 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Creates an empty queue with this size limit.
     pub fn new(budget: Size) -> Self {
         Self { budget, waiting: Mutex::default(), changed: Notify::new() }
     }
@@ -38,7 +36,7 @@ impl Queue {
     pub fn push(&self, group: Group) -> Vec<Group> {
         let mut waiting = self.waiting.lock();
         let mut refused = Vec::new();
-        while !group.is_forwarded() && !waiting.is_empty() && !(waiting.size() + group.size()).is_within(self.budget) {
+        while !group.is_forwarded() && !waiting.is_empty() && !(waiting.size + group.size()).is_within(self.budget) {
             let Some(last) = waiting.evict_for(&group, self.budget) else {
                 refused.push(group);
                 return refused;
@@ -47,7 +45,7 @@ impl Queue {
         }
         let is_urgent = waiting.is_empty() || group.is_forwarded();
         waiting.push_back(group);
-        if is_urgent || fills_an_entry(waiting.size()) {
+        if is_urgent || fills_an_entry(waiting.size) {
             self.changed.notify_one();
         }
         refused
@@ -77,17 +75,14 @@ impl Queue {
         if waiting.iter().any(&matches) { waiting.take_where(matches) } else { Vec::new() }
     }
 
-    /// The earliest deadline of the queued groups.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.waiting.lock().iter().map(|group| group.deadline).min()
     }
 
-    /// Whether the queued writes fill an entry.
     pub fn fills_an_entry(&self) -> bool {
-        fills_an_entry(self.waiting.lock().size())
+        fills_an_entry(self.waiting.lock().size)
     }
 
-    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.waiting.lock().is_empty()
     }

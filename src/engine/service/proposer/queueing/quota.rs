@@ -80,7 +80,6 @@ impl Drop for Reserved {
 /// refused.
 #[derive(Default)]
 pub struct Admitted {
-    /// The admitted requests, in order.
     pub requests: Vec<Request>,
     /// The positions of the refused requests, in order, with their refusals.
     refused: Vec<(usize, Refusal)>,
@@ -122,7 +121,6 @@ fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
 }
 
 impl Quota {
-    /// Creates the quota for this replica's state.
     pub fn new(replica: Arc<Replica>, bound: StateBound) -> Self {
         Self { bound, replica, underway: Arc::default(), full: AtomicBool::new(false), floor: AtomicU64::new(u64::MAX) }
     }
@@ -162,8 +160,7 @@ impl Quota {
                 state = after;
                 admitted.requests.push(request);
             } else {
-                let full = WriteError::StateFull { limit: bound.bytes, actual: used };
-                admitted.refused.extend(full.as_refusal().map(|refusal| (place, refusal)));
+                admitted.refused.push((place, WriteError::full_refusal(bound.bytes, used)));
             }
         }
         underway.bytes += reserved.bytes;
@@ -190,7 +187,6 @@ impl Quota {
 struct Growth {
     /// The state's size after the request, in bytes.
     total: u64,
-    /// The growth in bytes.
     bytes: u64,
     /// Whether the live keys grow or shrink.
     keys: std::cmp::Ordering,

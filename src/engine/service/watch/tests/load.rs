@@ -1,6 +1,11 @@
 //! Many watches that resume at once, and many that aren't read.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::watch::{hub::SWEEP_BYTES, outbox::BUDGET_BYTES};
@@ -81,7 +86,7 @@ fn a_watch_gets_only_its_own_events_of_a_large_revision() {
     cluster.txn(vec![Op::Delete(Delete::new(prefix("a/")))]);
     let resumed = spans().map(|(span, events)| (cluster.watch(span, Begin::At(next)), events));
     for (mut watching, events) in live.into_iter().chain(resumed) {
-        let Step::Events(changes) = watching.step() else { panic!("no events") };
+        let Step::Events(changes) = step(&mut watching) else { panic!("no events") };
         assert_eq!(changes.iter().map(|change| change.events.len()).collect::<Vec<_>>(), [events]);
     }
 }
@@ -96,7 +101,7 @@ fn the_buffers_of_unread_watches_are_bounded_together() {
     let mut revisions = Vec::new();
     for key in &keys {
         revisions.push(cluster.put(key, value.clone()));
-        assert!(!reader.is_behind());
+        assert!(reader.feed.position().live);
         assert_eq!(Received::drain(&mut reader).events.len(), 1);
     }
     assert!(unread.iter().map(|watching| watching.feed.position().bytes).sum::<usize>() <= 2 * SWEEP_BYTES);
@@ -107,7 +112,7 @@ fn the_buffers_of_unread_watches_are_bounded_together() {
 
 /// A stream whose outbox holds a message, and a flag that is set when the stream is aborted.
 fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool>) {
-    let (outbox, is_aborted) = (Outbox::on(&cluster.hub.budget), Arc::new(AtomicBool::new(false)));
+    let (outbox, is_aborted) = (cluster.hub.outbox(), Arc::new(AtomicBool::new(false)));
     let flag = is_aborted.clone();
     outbox.on_stall(move || flag.store(true, Ordering::Relaxed));
     assert!(outbox.try_fill(bytes));
@@ -116,20 +121,16 @@ fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_message_waits_for_memory_and_only_a_stalled_stream_is_aborted_for_it() {
-    use std::time::Duration;
-
-    use tokio::time::{sleep, timeout};
-
     let cluster = FakeCluster::new();
     let (slow, slow_is_aborted) = holding(&cluster, BUDGET_BYTES / 2);
     let (stalled, stalled_is_aborted) = holding(&cluster, BUDGET_BYTES / 2);
-    let (mut watching, outbox) = (cluster.watch(prefix(""), Begin::Next), Outbox::on(&cluster.hub.budget));
+    let (mut watching, outbox) = (cluster.watch(prefix(""), Begin::Next), cluster.hub.outbox());
     let (small, large) = (cluster.put("small", "x"), cluster.put("large", vec![7; MIB / 2]));
     let revisions = |step| match step {
         Step::Events(changes) => changes.iter().map(|change| change.revision).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };
-    assert_eq!(revisions(watching.step_into(&outbox).now_or_never().unwrap()), [small]);
+    assert_eq!(revisions(watching.step(&outbox).now_or_never().unwrap()), [small]);
     let moving = async |outboxes: &[&Outbox]| loop {
         outboxes.iter().for_each(|outbox| outbox.moved());
         sleep(Duration::from_millis(500)).await;
@@ -138,13 +139,13 @@ async fn a_large_message_waits_for_memory_and_only_a_stalled_stream_is_aborted_f
     tokio::select! {
         biased;
         () = moving(&both) => {}
-        step = timeout(Duration::from_secs(60), watching.step_into(&outbox)) => assert!(step.is_err()),
+        step = timeout(Duration::from_secs(60), watching.step(&outbox)) => assert!(step.is_err()),
     }
     assert_eq!(watching.next_revision(), small + 1);
     tokio::select! {
         biased;
         () = moving(&both[..1]) => {}
-        step = watching.step_into(&outbox) => assert_eq!(revisions(step), [large]),
+        step = watching.step(&outbox) => assert_eq!(revisions(step), [large]),
     }
     assert!(stalled_is_aborted.load(Ordering::Relaxed) && !slow_is_aborted.load(Ordering::Relaxed));
 }
@@ -152,7 +153,7 @@ async fn a_large_message_waits_for_memory_and_only_a_stalled_stream_is_aborted_f
 #[tokio::test]
 async fn a_stream_that_ends_or_goes_on_returns_its_share() {
     let cluster = FakeCluster::new();
-    let next = Outbox::on(&cluster.hub.budget);
+    let next = cluster.hub.outbox();
     let (ending, _) = holding(&cluster, usize::MAX);
     assert!(!next.try_fill(MIB));
     drop(ending);

@@ -5,34 +5,31 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use ringfence_core::{Command, Delete, Entry, Op, Outcome, Put, Request, Revision, Span, Txn, query::Stats};
+use ringfence_core::{Command, Delete, Op, Put, Revision, Span, query::Stats};
 use ringfence_replica::Replica;
 
 use super::*;
+use crate::fake::{entry, txn};
 
-#[cfg(not(madsim))]
 mod load;
 
 struct FakeCluster {
     replica: Arc<Replica>,
     hub: Arc<Hub>,
-    mailbox: Mailbox,
 }
 
 impl FakeCluster {
     fn new() -> Self {
         let replica = Replica::new();
-        let hub = Hub::new(replica.clone());
-        Self { replica, hub, mailbox: Mailbox::default() }
+        Self { hub: Hub::new(replica.clone()), replica }
     }
 
-    fn apply(&self, command: Command) -> Outcome {
-        let entry = Entry { requests: vec![Request::from(command)], ..Entry::default() };
-        self.replica.apply(self.replica.applied() + 1, Some(&entry))
+    fn apply(&self, command: Command) {
+        self.replica.apply(self.replica.applied() + 1, Some(&entry(0, [command])));
     }
 
     fn txn(&self, ops: Vec<Op>) -> Revision {
-        self.apply(Command::Txn(Txn { then: ops, ..Txn::default() }));
+        self.apply(txn(ops));
         self.replica.revision()
     }
 
@@ -49,15 +46,14 @@ impl FakeCluster {
     }
 
     fn watch(&self, span: Span, begin: Begin) -> Watching {
-        Watching::begin(&self.hub, filter(span), begin, &self.mailbox, 1)
+        Watching::begin(&self.hub, filter(span), begin, &Mailbox::default(), 1)
     }
 
     /// Simulates a snapshot from the leader: replaces the state by a copy that also has these keys.
     fn install(&self, keys: &[&str]) {
         let (index, mut state) = self.replica.state();
         for key in keys {
-            let txn = Command::Txn(Txn { then: vec![put(key, "installed")], ..Txn::default() });
-            state.apply(&Entry { requests: vec![txn.into()], ..Entry::default() });
+            state.apply(&entry(0, [txn([put(key, "installed")])]));
         }
         self.replica.install(index + keys.len() as u64, state);
     }
@@ -79,6 +75,11 @@ fn prefix(prefix: &str) -> Span {
     Span::Prefix(bytes(prefix))
 }
 
+fn step(watching: &mut Watching) -> Step {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(watching.step(&Outbox::on(&Arc::default())))
+}
+
 /// A watch's output: the revision and key of each event, and how the watch ended.
 #[derive(Default, Debug, PartialEq)]
 struct Received {
@@ -90,7 +91,7 @@ struct Received {
 
 impl Received {
     fn take(&mut self, watching: &mut Watching) -> bool {
-        match watching.step() {
+        match step(watching) {
             Step::Idle => return false,
             Step::Again => {}
             Step::Snapshot { revision, keys, complete } => {
@@ -165,9 +166,9 @@ fn a_watch_from_the_past_gets_previous_versions_if_it_asks_for_them() {
     cluster.put("a", "2");
     for prev_kv in [true, false] {
         let filter = Filter { prev_kv, ..filter(Span::Key(bytes("a"))) };
-        let mut watching = Watching::begin(&cluster.hub, filter, Begin::At(first), &cluster.mailbox, 1);
-        assert!(watching.is_behind());
-        let Step::Events(changes) = watching.step() else { panic!("no events") };
+        let mut watching = Watching::begin(&cluster.hub, filter, Begin::At(first), &Mailbox::default(), 1);
+        assert!(!watching.feed.position().live);
+        let Step::Events(changes) = step(&mut watching) else { panic!("no events") };
         let before: Vec<_> = changes.iter().map(|change| change.events[0].prev().map(|prev| prev.value)).collect();
         assert_eq!(before, [None, prev_kv.then(|| bytes("1"))]);
     }
@@ -206,11 +207,11 @@ fn filters_and_ranges_leave_the_rest_out() {
     let cluster = FakeCluster::new();
     let between = Span::Between { start: bytes("b"), end: bytes("d") };
     let deletions = Filter { span: between, no_put: true, no_delete: false, prev_kv: false };
-    let mut watching = Watching::begin(&cluster.hub, deletions, Begin::Next, &cluster.mailbox, 1);
+    let mut watching = Watching::begin(&cluster.hub, deletions, Begin::Next, &Mailbox::default(), 1);
     for key in ["a", "b", "c", "d"] {
         cluster.put(key, "x");
     }
-    assert!(matches!(watching.step(), Step::Idle));
+    assert!(matches!(step(&mut watching), Step::Idle));
     let gone: Vec<_> = ["a", "b", "c", "d"].map(|key| cluster.delete(key)).into();
     assert_eq!(Received::drain(&mut watching).events, received(&[(gone[1], "b"), (gone[2], "c")]));
 }

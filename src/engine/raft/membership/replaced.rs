@@ -1,10 +1,16 @@
-//! Brings the records of disks to the other members.
+//! Keeps a disk that was replaced from ever voting again.
 //!
+//! A member's former disk looks whole, but lacks everything that the member has promised since. So
+//! a [readmission](crate::membership::readmission) makes a record of the new disk, and a majority
+//! stores that record before the new disk takes part. docs/decisions/lost-disks.md has the reasons.
+//!
+//! [`crate::storage::disk_records`] holds the records, and recognizes a replaced disk.
 //! A member exchanges its records with each other member once after its start, and again when they
 //! change. So a cluster at rest sends nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,43 +19,26 @@ use openraft_rt::AsyncRuntime;
 use ringfence_consensus::Member;
 use ringfence_proto::storage::DiskRecord;
 
-use crate::{
-    admin::Administrator,
-    handle::membership,
-    majority::has_majorities,
-    membership::{participation::Stage, sender_check::Admission},
-    network::forward::Forwarder,
-    runtime::Runtime,
-};
+use super::{participation::Stage, parts::Parts};
+use crate::{handle::membership, majority::has_majorities, runtime::Runtime};
 
 /// The pause before the next attempt to reach the members that may lack a record.
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 
-/// Sends this member's records to the other members, and merges theirs.
-#[derive(Clone)]
-pub struct Sharing {
-    /// Provides the membership and the connections.
-    pub administrator: Administrator,
-    /// Holds the records, and quarantines this member if its own disk was replaced.
-    pub admission: Admission,
-}
-
-impl Sharing {
-    /// Runs until the member stops.
-    pub async fn run(self) {
+impl Parts {
+    /// Sends this member's records to the other members, and merges theirs, until the member stops.
+    pub async fn share_disks(self: Arc<Self>) {
         let mut sent = BTreeMap::new();
         loop {
             let round = async {
                 self.admission.learn_disks(&[]);
                 // A failed write stops the node.
-                if self.admission.participation.stage() == Stage::TakesPart
-                    && self.admission.disks.store().await.is_ok()
-                {
+                if self.participation.stage() == Stage::TakesPart && self.admission.disks.store().await.is_ok() {
                     self.share_news(&mut sent).await;
                 }
                 Runtime::sleep(RETRY_EVERY).await;
             };
-            let Some(()) = self.administrator.stopping.run(round).await else { return };
+            let Some(()) = self.stopping.run(round).await else { return };
         }
     }
 
@@ -57,10 +46,10 @@ impl Sharing {
     ///
     /// # Errors
     /// The reason why no majority has the record yet.
-    pub async fn publish(&self, record: DiskRecord) -> Result<(), String> {
+    pub async fn publish_disk(&self, record: DiskRecord) -> Result<(), String> {
         self.admission.disks.merge(&[record]);
         self.admission.disks.store().await.map_err(|error| error.to_string())?;
-        let voters = membership(&self.administrator.raft).get_joint_config().clone();
+        let voters = membership(&self.raft).get_joint_config().clone();
         let others = self.others().filter(|member| member.id != record.node);
         let mut answers: FuturesUnordered<_> = others.map(|member| self.exchange(member)).collect();
         let mut have_it = BTreeSet::from([self.admission.node]);
@@ -84,9 +73,7 @@ impl Sharing {
 
     /// Returns the member's id if it has answered.
     async fn exchange(&self, member: Member) -> Option<u64> {
-        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
-        let forwarder = Forwarder { pool, to: member.id, address: &member.peer_address, deadline };
-        let theirs = forwarder.share_disks(self.admission.disks.all()).await?;
+        let theirs = self.call(member.id, &member.peer_address).share_disks(self.admission.disks.all()).await?;
         self.admission.learn_disks(&theirs);
         Some(member.id)
     }

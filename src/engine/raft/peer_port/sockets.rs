@@ -1,23 +1,66 @@
-//! Accepts links from other members, and passes their messages to the peer service.
+//! Opens the real peer port, and passes the messages of links to the peer service. The simulation
+//! replaces this file with `simulated.rs`.
 
-use std::{io, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, future};
 use openraft_rt::AsyncRuntime;
 use ringfence_link::{Kind, Wire, preface, watch_over};
-use ringfence_listen::{Connection, limits::HANDSHAKE_TIMEOUT};
-use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply, peer_server::Peer};
+use ringfence_listen::{BetweenMembers, Connection, Incoming, limits::HANDSHAKE_TIMEOUT};
+use ringfence_proto::peer::{
+    self as pb,
+    link_ask::Ask,
+    link_reply::Reply,
+    peer_server::{Peer, PeerServer},
+};
 use tokio::{sync::oneshot, task::JoinSet};
 use tokio_util::codec::{FramedRead, FramedWrite};
-use tonic::{Request, Response, Status};
+use tonic::{
+    Request, Response, Status,
+    transport::{Error, Server},
+};
 
 use super::service::PeerService;
-use crate::network::link::{SILENCE_MAX, asks::answering, end, frames};
-use crate::runtime::Runtime;
+use crate::{
+    NodeSettings, StartError,
+    network::{
+        MESSAGE_BYTES_MAX,
+        link::{SILENCE_MAX, asks::answering, end, frames},
+        sockets::Dialer,
+    },
+    runtime::Runtime,
+};
+
+/// Reads the TLS files, if the settings name any.
+pub fn read_tls(settings: &NodeSettings) -> Result<Option<BetweenMembers>, StartError> {
+    Ok(settings.peer_tls.as_ref().map(|files| BetweenMembers::read(files, &settings.peer_address)).transpose()?)
+}
+
+/// Opens the port. Also returns the dialer that calls other members with the same TLS settings.
+pub async fn open(address: SocketAddr, tls: Option<BetweenMembers>) -> Result<(Listener, Dialer), StartError> {
+    let incoming = Incoming::bind(address).await.map_err(|error| StartError::Listen { address, error })?;
+    let Some(BetweenMembers { acceptor, connector }) = tls else { return Ok((incoming, Dialer::default())) };
+    Ok((incoming.with_tls(acceptor.also(ringfence_link::PROTOCOL)), Dialer { tls: Some(connector) }))
+}
+
+pub type Listener = Incoming;
+
+/// Serves links and gRPC until `stop` resolves.
+pub async fn run(listener: Listener, service: Arc<PeerService>, stop: impl Future<Output = ()>) -> Result<(), Error> {
+    let grpc = PeerServer::from_arc(service.clone())
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    Server::builder()
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(8 << 20)
+        .add_service(grpc)
+        .serve_with_incoming_shutdown(Box::pin(beside_http(listener.sorted(), service)), stop)
+        .await
+}
 
 /// Serves the incoming connections that are links, and returns the other connections for the gRPC
 /// server. Dropping the returned stream closes the links.
-pub fn beside_http(
+fn beside_http(
     incoming: impl Stream<Item = io::Result<Connection>>,
     service: Arc<PeerService>,
 ) -> impl Stream<Item = io::Result<Connection>> {

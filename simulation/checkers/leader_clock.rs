@@ -1,0 +1,144 @@
+//! The state's clock advances by exactly the time in which a leader runs, and the leader proposes
+//! an entry as soon as an expiry or the next second is due.
+//!
+//! The checker compares each timestamp that a leader proposes with its previous one. A clock that
+//! runs ahead ends leases early, and one that lags ends them late.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Findings,
+    facts::{Facts, time},
+    leases::{MS, ROUNDING, at_fastest, at_slowest},
+};
+use crate::history::{Condition, History, Machine, Server, Stamp, Time};
+
+/// The leader reads its clock this often, and counts one such interval for a pause.
+const PULSE: Time = 50 * MS;
+/// The leader notices each pause that is longer than this by its own clock.
+const PAUSE_NOTICED_MS: u64 = 310;
+/// The longest time until the leader sees a new deadline, plus its pause after a failure.
+const POLL: Time = 250 * MS + PULSE;
+/// While anything can expire, the log gets a timestamp this often.
+const TICK_MS: u64 = 1_000;
+
+pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let (history, dues) = (facts.history, dues(facts));
+    let (mut previous, mut highest_ms) = (BTreeMap::new(), 0);
+    for stamp in &history.stamps {
+        let Stamp { server, term, at, clock_ms } = *stamp;
+        let before = previous.insert(server, *stamp).filter(|before| before.term == term && before.clock_ms > 0);
+        let wrong = match before.and_then(|before| Some((before, pauses(history, server, before.at, at)?))) {
+            _ if clock_ms == 0 => None,
+            Some((before, pauses)) => wrong_rate(history, before, *stamp, &pauses)
+                .or_else(|| late(dues.get(&(server, before.clock_ms))?, *stamp).filter(|_| pauses.is_empty())),
+            None => wrong_start(history, highest_ms, *stamp),
+        };
+        if let Some(wrong) = wrong {
+            findings.broken(at, format!("server {server} stamped an entry with {clock_ms} ms, {wrong}"));
+        }
+        highest_ms = clock_ms.max(highest_ms);
+    }
+}
+
+/// Returns the lengths of a server's pauses in this interval, or `None` if the server went down.
+fn pauses(history: &History, server: Server, from: Time, to: Time) -> Option<Vec<Time>> {
+    let (machine, mut since, mut lengths) = (Machine::Server(server), None, Vec::new());
+    let later = &history.conditions[history.conditions.partition_point(|changed| changed.at < from)..];
+    for changed in later.iter().take_while(|changed| changed.at <= to) {
+        match changed.now {
+            Condition::Down(down) if down == machine => return None,
+            Condition::Paused(paused) if paused == machine => since = Some(changed.at),
+            Condition::Up(up) if up == machine => lengths.extend(since.take().map(|since| changed.at - since)),
+            _ => {}
+        }
+    }
+    Some(lengths)
+}
+
+fn wrong_rate(history: &History, before: Stamp, now: Stamp, pauses: &[Time]) -> Option<String> {
+    let (ppm, passed, advanced_ms) =
+        (history.drift_ppm_max, now.at - before.at, now.clock_ms.abs_diff(before.clock_ms));
+    let noticed = pauses.iter().filter(|pause| **pause > at_slowest(PAUSE_NOTICED_MS, ppm));
+    let ran_max = passed - noticed.map(|pause| pause - 2 * PULSE).sum::<Time>();
+    let ran_min = passed.saturating_sub(pauses.iter().map(|pause| pause + PULSE).sum());
+    let is_wrong = now.clock_ms < before.clock_ms
+        || at_fastest(advanced_ms, ppm) > ran_max + ROUNDING
+        || at_slowest(advanced_ms, ppm) + ROUNDING < ran_min;
+    let paused = pauses.iter().sum();
+    let what =
+        || format!("{} after one with {} ms, and was paused for {}", time(passed), before.clock_ms, time(paused));
+    is_wrong.then(what)
+}
+
+/// A new leader continues from a timestamp in the log, and counts no time before its election.
+fn wrong_start(history: &History, highest_ms: u64, now: Stamp) -> Option<String> {
+    let led = history.leaders.iter().rfind(|led| led.server == now.server && led.from <= now.at)?;
+    let advanced = at_fastest(now.clock_ms.saturating_sub(highest_ms), history.drift_ppm_max);
+    let what = || format!("{} after it began to lead; the clock stood at {highest_ms} ms", time(now.at - led.from));
+    (advanced > now.at - led.from + PULSE).then(what)
+}
+
+/// For each server and timestamp: when the server applied the last entry with that timestamp, and
+/// the time on the state's clock at which the next entry was due then.
+fn dues(facts: &Facts<'_>) -> BTreeMap<(Server, u64), (Time, u64)> {
+    let mut dues = BTreeMap::new();
+    for applied in facts.history.applied.iter().filter(|applied| !applied.installed) {
+        let Some(entry) = facts.history.entries.get(&applied.index) else { continue };
+        let key = (applied.server, entry.stamp_ms);
+        match entry.next_deadline_ms.zip(entry.clock_ms) {
+            Some((deadline_ms, clock_ms)) => dues.insert(key, (applied.at, deadline_ms.min(clock_ms + TICK_MS))),
+            None => dues.remove(&key),
+        };
+    }
+    dues
+}
+
+fn late(&(known, due_ms): &(Time, u64), now: Stamp) -> Option<String> {
+    let is_late = now.at > known + POLL + PULSE && now.clock_ms * MS > due_ms * MS + POLL;
+    is_late.then(|| format!("but has known since {} that an entry was due at {due_ms} ms", time(known)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::hand::*, MS, check};
+    use crate::history::*;
+
+    /// Server 1 leads from 1 s on, and proposes these timestamps at these times in milliseconds.
+    fn stamped(stamps: &[(Time, u64)]) -> History {
+        let stamp = |&(at_ms, clock_ms)| Stamp { server: 1, term: 1, at: at_ms * MS, clock_ms };
+        let leaders = vec![Led { server: 1, term: 1, from: 1_000 * MS, until: 9_000 * MS }];
+        History { stamps: stamps.iter().map(stamp).collect(), leaders, ..History::default() }
+    }
+
+    #[test]
+    fn the_clock_runs_as_fast_as_true_time_from_the_election_on() {
+        accepts(check, &stamped(&[(1_100, 90), (2_100, 1_090)]));
+        rejects(check, &stamped(&[(1_100, 90), (2_100, 1_100)]), "after one with 90 ms");
+        rejects(check, &stamped(&[(1_100, 90), (2_100, 1_080)]), "after one with 90 ms");
+        rejects(check, &stamped(&[(1_100, 1_100)]), "began to lead");
+    }
+
+    #[test]
+    fn a_pause_does_not_count() {
+        let paused = |clock_ms| {
+            let (server, change) = (Machine::Server(1), |at_ms: Time, now| Changed { at: at_ms * MS, now });
+            let conditions = vec![change(1_200, Condition::Paused(server)), change(2_000, Condition::Up(server))];
+            History { conditions, ..stamped(&[(1_100, 90), (2_100, clock_ms)]) }
+        };
+        accepts(check, &paused(340));
+        rejects(check, &paused(1_090), "paused for 0.8");
+    }
+
+    #[test]
+    fn a_late_expiry_is_rejected() {
+        let next_at = |at_ms| {
+            let mut history = stamped(&[(1_100, 100), (at_ms, at_ms - 1_000)]);
+            let entry = Entry { stamp_ms: 100, clock_ms: Some(100), next_deadline_ms: Some(600), ..Entry::default() };
+            log(&mut history, vec![(1_110 * MS, entry)]);
+            history
+        };
+        accepts(check, &next_at(1_601));
+        rejects(check, &next_at(2_000), "due at 600 ms");
+    }
+}

@@ -1,0 +1,51 @@
+//! Stands in for `sockets.rs` in the simulation. It has no TLS, and no links, because gRPC's CPU
+//! cost doesn't matter there.
+
+use std::{convert::Infallible, error::Error, io};
+
+use ringfence_proto::peer::{AppendResponse, peer_client::PeerClient};
+use tonic::{Status, transport::Channel};
+
+use super::lane::{CONNECT_TIMEOUT, Lane, endpoint};
+
+pub type CallClient = PeerClient<Channel>;
+pub type LogLink = Infallible;
+
+pub struct Dialer;
+
+impl Dialer {
+    pub fn connect(&self, address: &str, _lane: Lane) -> Result<Channel, Status> {
+        Ok(endpoint(address)?.connect_timeout(CONNECT_TIMEOUT).connect_lazy())
+    }
+
+    pub fn with_link(&self, _address: &str, client: CallClient) -> CallClient {
+        client
+    }
+
+    pub async fn log_link(&self, _address: &str) -> Result<Option<LogLink>, Status> {
+        Ok(None)
+    }
+}
+
+pub fn without_link(client: CallClient) -> CallClient {
+    client
+}
+
+pub async fn open_link(_client: &CallClient) {}
+
+pub fn carry<S>(link: LogLink, _requests: S) -> futures::stream::Empty<Result<AppendResponse, Status>> {
+    match link {}
+}
+
+pub async fn knock(address: &str) -> Option<tonic::transport::Error> {
+    let endpoint = endpoint(address).ok().filter(|_| ringfence_probes::messages::reaches("knock", address))?;
+    endpoint.connect().await.err()
+}
+
+pub fn is_tls_mismatch(_error: &(dyn Error + 'static)) -> bool {
+    false
+}
+
+pub fn tls_failure(_sources: &[&(dyn Error + 'static)], _explain: fn(&io::Error) -> String) -> Option<String> {
+    None
+}

@@ -1,0 +1,68 @@
+//! Stands in for `queue.rs` in the simulation. The worker is a task, and a sync takes simulated
+//! time, during which the power may be cut.
+
+use std::io;
+
+use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
+use ringfence_probes::hooks::{Happening, happened};
+use tokio::sync::mpsc;
+
+use super::worker::{Batch, Job, Worker};
+use crate::{
+    runtime::Runtime,
+    storage::backends::{Mark, Write},
+};
+
+pub struct Queue(Mutex<Option<mpsc::UnboundedSender<Job>>>);
+
+impl Queue {
+    pub fn start(mut worker: Worker) -> io::Result<Self> {
+        let (jobs, mut queue) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            while let first @ (Ok(Some(_)) | Err(_)) = Runtime::timeout(worker.patience(), queue.recv()).await {
+                if let Some(batch) = worker.begin(first.ok().flatten(), std::iter::from_fn(|| queue.try_recv().ok())) {
+                    let result = write(&worker, &batch).await;
+                    worker.finish(batch, &result);
+                }
+            }
+        });
+        Ok(Self(Mutex::new(Some(jobs))))
+    }
+
+    pub fn submit(&self, job: Job) {
+        if let Some(jobs) = self.0.lock().as_ref() {
+            let _ = jobs.send(job);
+        }
+    }
+
+    pub fn close(&self) {
+        self.0.lock().take();
+    }
+}
+
+async fn write(worker: &Worker, batch: &Batch) -> io::Result<()> {
+    worker.write(&batch.writes, false)?;
+    if !batch.needs_sync() {
+        return Ok(());
+    }
+    if batch.writes.iter().any(|write| matches!(write, Write::Mark { mark: Mark::Vote, .. })) {
+        happened(Happening::VoteWritten);
+    }
+    if batch.last.is_some() {
+        happened(Happening::EntriesWritten);
+    }
+    let sync_time = worker.engine.sync_time();
+    if !sync_time.is_zero() {
+        tokio::time::sleep(sync_time).await;
+    }
+    worker.write(&[], true)?;
+    if batch.last.is_some() {
+        happened(Happening::EntriesSynced);
+        // Give the simulation a chance to cut the power before any waiter is notified.
+        for _ in 0..3 {
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(())
+}
