@@ -10,6 +10,7 @@ import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
 import org.redisson.api.RSemaphore;
 import org.redisson.api.RedissonClient;
+import org.redisson.api.redisnode.RedisNodes;
 import org.redisson.config.Config;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.integration.redis.util.RedisLockRegistry;
@@ -63,6 +64,7 @@ public final class Locks {
       isRefused(rivalPermits::tryAcquire);
       Thread.sleep(100);
     } while (!Files.exists(Path.of("killed")));
+    awaitNewMaster(one);
 
     for (Pair pair : pairs) {
       check(!pair.rival.tryLock() && pair.owner.tryLock(), "only the owner enters again");
@@ -76,6 +78,15 @@ public final class Locks {
     check(fenced.lockAndGetToken() > token, "tokens grow");
     permits.release();
     check(rivalPermits.tryAcquire() && !permits.tryAcquire(), "one permit changes hands");
+  }
+
+  /** Redisson closes its connections to the former master, even with commands in flight. */
+  private static void awaitNewMaster(RedissonClient client) throws InterruptedException {
+    var nodes = client.getRedisNodes(RedisNodes.SENTINEL_MASTER_SLAVE);
+    var sentinel = nodes.getSentinels().iterator().next();
+    while (nodes.getMaster().getAddr().getPort() != sentinel.getMasterAddr("mymaster").getPort()) {
+      Thread.sleep(100);
+    }
   }
 
   private static void contend(Lock lock, AtomicInteger inside) {
