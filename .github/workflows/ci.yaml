@@ -60,7 +60,6 @@ jobs:
             target/debug/deps/*.d
             target/debug/deps/lib*
             target/madsim
-            target/packages/cargo
           key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/sdk/bindings/Cargo.lock') }}
           restore-keys: cargo-
       - run: .ci/run ${{ github.event_name != 'pull_request' && 'all' || '' }}

@@ -17,8 +17,8 @@ class Lane(Enum):
     NATIVE = "compiles in target/debug"
     SIMULATED = "compiles in target/madsim"
     TOOLS = "installs and lints"
-    # These two begin when the others have ended: a compiler beside a real cluster makes its members
-    # miss their deadlines. The simulation then uses the processors while the real clusters wait.
+    # These two begin when the others have ended: a compiler at normal priority makes the members of
+    # a real cluster miss their deadlines. IDLE uses the processors while the real clusters wait.
     IDLE = "runs at a low priority"
     REAL = "runs real clusters"
 

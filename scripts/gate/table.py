@@ -75,6 +75,11 @@ STEPS = [
     install("install-redis", "install_redis"),
     install("install-packaging", "install_packaging"),
 
+    # The packages' check often waits for downloads, so it runs while the simulation's build can
+    # use all processors. Both checks may install cargo-deny, so they share a lane.
+    verify("licences", NATIVE, "licences", "deny.toml Cargo.lock scripts/cargo-deny.txt"),
+    verify("packages", NATIVE, "scripts/packages check", f"{PACKAGES} tests/compat/clients/",
+           after="install"),
     # One call of cargo keeps more processors busy than several, so the widest build comes first.
     build("build-all-tests", NATIVE, "build_all_tests"),
     build("build-tests", NATIVE, "build_default_tests"),
@@ -99,32 +104,31 @@ STEPS = [
     verify("languages", TOOLS, "scripts/languages check",
            f"{SUITES} scripts/orders/ docs/languages.md docs/examples/ "
            "tests/compat/clients/stubs/"),
-    verify("packages", TOOLS, "scripts/packages check", f"{PACKAGES} tests/compat/clients/"),
     verify("page", TOOLS, "scripts/page check", f"{PAGE} scripts/orders/page/"),
     verify("manual", TOOLS, "scripts/manual check",
            "tests/compat/manual/ tests/compat/packaging/ scripts/gate/"),
     verify("zookeeper", TOOLS, "scripts/zookeeper check", f"{ZOOKEEPER} scripts/benchmark/"),
     verify("redis", TOOLS, "scripts/redis check", REDIS),
     verify("release", TOOLS, "scripts/release check", f"{RELEASE} .github/ CHANGELOG.md"),
-    verify("licences", TOOLS, "licences", "deny.toml Cargo.lock scripts/cargo-deny.txt"),
-    verify("clippy-simulated", SIMULATED, "linted_simulation check --all-targets", SIMULATION),
-    verify("rustdoc-simulated", SIMULATED,
-           "linted_simulation doc --no-deps --document-private-items", SIMULATION),
 
     Step("sample", "default", IDLE, "sample --seeds 4 --from 1", paths(BASE, SIMULATION),
          needs=("build-sample",)),
     # This has the scenarios and the kept schedules.
     simulated("simulation", "simulated_test --no-fail-fast"),
-    seeds("seeds", "--seeds 20 --from 5"),
+    seeds("seeds", "--seeds 80 --from 5"),
     simulated("patterns", "pattern_seeds"),
-    seeds("moments", "--profile moments --seeds 3 --seconds 30"),
-    seeds("zookeeper-seeds", "--profile zookeeper --seeds 3 --seconds 30"),
-    seeds("redis-seeds", "--profile redis --seeds 3 --seconds 30"),
-    seeds("sets", "--profile sets --seeds 2 --seconds 30"),
-    simulated("determinism", "scripts/simulate --check-determinism 3 --seconds 30", turn=2),
+    seeds("moments", "--profile moments --seeds 6"),
+    seeds("zookeeper-seeds", "--profile zookeeper --seeds 6"),
+    seeds("redis-seeds", "--profile redis --seeds 6"),
+    seeds("sets", "--profile sets --seeds 6"),
+    simulated("determinism", "scripts/simulate --check-determinism 8", turn=2),
     # The planted mistakes test the checkers.
     simulated("bug-bank", "scripts/simulate --bug-bank quick",
               "simulation/ src/common/probes/ scripts/simulate", turn=3),
+    # At their low priority, these fill the time in which the real clusters wait.
+    verify("clippy-simulated", IDLE, "linted_simulation check --all-targets", SIMULATION),
+    verify("rustdoc-simulated", IDLE,
+           "linted_simulation doc --no-deps --document-private-items", SIMULATION),
 
     real("rust", "default", "default_tests", END_TO_END, needs="build-tests"),
     # This has the faults, and the data of released versions.
@@ -133,6 +137,10 @@ STEPS = [
     real("test-tools", "long", "tool_tests",
          f"{SERVER} simulation/ tests/harness/ tests/power/ tests/torture/ tests/data/",
          needs="build-all-tests"),
+    real("applications", "long", "application_tests",
+         f"{CLIENT} src/sdk/patterns/ src/tools/ src/common/jwt/ tests/harness/ "
+         "tests/e2e/patterns/ tests/e2e/cli/benchmarks.rs tests/e2e/common.rs",
+         needs="build-all-tests", turn=2),
     real("overload", "long", "overload_tests",
          f"{SERVER} tests/harness/ tests/e2e/faults/overloaded.rs",
          needs="build-all-tests", turn=0),
@@ -149,9 +157,12 @@ STEPS = [
     real("packages", "compat", "scripts/packages test",
          f"{SUITES} {PACKAGES} {CLIENT} docs/python.md docs/node.md docs/testing-your-code.md "
          "docs/fenced-databases.md", turn=3),
-    real("clients", "compat", "scripts/languages clients",
+    real("clients", "compat", "scripts/languages clients suite control fence election storm",
          f"{SUITES} {PACKAGES} {CLIENT} {SERVER} src/go/ src/java/ tests/compat/clients/ "
-         "docs/go.md docs/java.md docs/proxies.md docs/examples/python-grpc/ scripts/languages"),
+         "docs/proxies.md docs/examples/python-grpc/ scripts/languages"),
+    real("libraries", "compat", "scripts/languages clients go java lint unit manual settings",
+         f"{SUITES} proto/ src/go/ src/java/ src/common/tls/ tests/compat/clients/ docs/go.md "
+         "docs/java.md scripts/languages scripts/release", turn=0),
     real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc",
          "src/sdk/ src/tools/gateway/ src/common/async-impl/ cluster/*.rs tests/harness/lib.rs "
          "README.md docs/patterns/", needs="", turn=4),
@@ -161,8 +172,8 @@ STEPS = [
          paths(BASE, RELEASE, "tests/compat/packaging/ src/server/ringfenced/ src/tools/cli/args/ "
                "cluster/ src/java/pom.xml docs/kubernetes.md LICENSE"),
          needs=("build-programs",), installs="install-packaging", turn=4,
-         after=paths("rust slow-rust test-tools overload broken-disk torture languages redis "
-                     "packages clients doctests")),
+         after=paths("rust slow-rust test-tools applications overload broken-disk torture "
+                     "languages redis packages clients libraries doctests")),
     real("demo", "compat", 'python scripts/demo.py "$binaries"',
          f"{PRODUCT} {SUITES} scripts/demo scripts/demo.py"),
     real("orders", "compat", 'python scripts/orders/main.py "$binaries" --unattended',

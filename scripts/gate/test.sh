@@ -14,8 +14,13 @@ export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf 
 export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"
 export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
 
-# `slow-rust` runs the Rust tests whose names contain one of these, and `rust` runs all others.
-slow=(faults:: operations:: patterns:: benchmarks:: conformance:: released:: http::history:: power_cut)
+# `rust` leaves out the tests whose names contain one of these, and `slow-rust` runs them.
+slow=(faults:: operations:: patterns:: benchmarks:: conformance:: released:: http::history::
+    etcd::mixed_clients:: power_cut)
+# The step `applications` takes these from `slow-rust`. Their subjects lie above the client, and the
+# step `patterns` simulates the sagas' promises in every run.
+applications=(patterns::{gateway{,_failures,_rules},upstreams}:: cli::benchmarks::
+    patterns::sagas{,_fleet,_format_2,_over_http,_stuck,_working_day}::)
 
 python() { PYTHONPATH=$python_path PYTHONDONTWRITEBYTECODE=1 python3 "$@"; }
 cargo_test() { cargo test --locked --no-fail-fast "$@"; }
@@ -39,7 +44,10 @@ build_default_tests() {
 build_all_tests() { cargo build --locked --workspace --bins --tests && build_programs; }
 # Without --tests, cargo would also build every example. Clippy checks those.
 default_tests() { with_own_tmp cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}"; }
-slow_tests() { with_own_tmp cargo_test --tests -- "${slow[@]}" --skip=faults::overloaded::; }
+slow_tests() {
+    with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}" --skip=faults::overloaded::
+}
+application_tests() { with_own_tmp cargo_test --tests -- "${applications[@]}"; }
 # These loads take every processor. Beside other tests, a starved leader misses its heartbeats.
 overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- faults::overloaded:: --test-threads=1; }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -69,6 +70,12 @@ class Table(unittest.TestCase):
         guards = {"seeds", "simulation", "slow-rust", "test-tools", "clients"}
         guards |= {step.name for step in STEPS if step.tier in ("verify", "default")}
         self.assertLessEqual(guards, {step.name for step in STEPS if step.turn is None})
+
+    def test_some_step_runs_each_part_of_the_clients_suite(self) -> None:
+        main = Path("tests/compat/clients/main.py").read_text(encoding="utf-8")
+        [parts] = re.findall(r"^PARTS = \[(.*?)\]", main, re.MULTILINE | re.DOTALL)
+        commands = [step.command for step in STEPS if "languages clients" in step.command]
+        self.assertLessEqual(set(re.findall(r"\w+", parts)), set(" ".join(commands).split()))
 
     def test_every_step_has_a_turn_that_comes(self) -> None:
         for step in CHECKS:

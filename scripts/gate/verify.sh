@@ -11,15 +11,15 @@ linted() { RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings "$@" --l
 linted_simulation() { linted cargo_simulated "$@" --profile simulation -p ringfence-simulation; }
 
 # features EDGES: lists the workspace's direct dependencies, with their features. tokio's
-# `test-util` only lets tests pause the clock.
+# `test-util` only lets tests pause the clock, and only tests link the harness.
 features() {
-    cargo tree --locked --workspace --depth 1 --edges "$1" --prefix none --format '{p} {f}' |
-        sed 's/ (\*)//; s/,test-util//' | sort -u
+    cargo tree --locked --workspace --depth 1 --no-dedupe --edges "$1" --prefix none --format '{p} {f}' |
+        sed 's/,test-util//; /^ringfence-harness /d' | sort -u
 }
 
 # The second call checks that the default tier's end-to-end tests compile without the slow ones.
 clippy() {
-    linted cargo check --workspace --all-targets && linted cargo check --workspace --test e2e --no-default-features
+    linted cargo check --workspace --all-targets && linted cargo check --test e2e --no-default-features
 }
 
 # Naming an example enables the tests' features, so that no crate is checked again.
