@@ -4,7 +4,9 @@
 use bytes::Bytes;
 use ringfence_core::limits::{COMPARE_KEYS_MAX, SORT_KEYS_MAX, TXN_NESTED_MAX, TXN_OPS_MAX, TXN_WIDE_PARTS_MAX};
 use ringfence_core::query::{Range, Select, Sort, Stats};
-use ringfence_core::{Command, Compare, Entry, Op, Put, Refusal, Relation, Reply, Span, State, Target, Txn};
+use ringfence_core::{
+    Claim, Command, Compare, Entry, Op, OpenSession, Put, Refusal, Relation, Reply, SessionId, Span, State, Target, Txn,
+};
 
 fn all() -> Span {
     Span::Prefix(Bytes::new())
@@ -75,6 +77,18 @@ fn the_number_of_sorted_keys_is_limited() {
     assert!(apply(&mut state, list(vec![sorted()])).is_ok());
     apply(&mut state, list(vec![Op::Put(Put::new("one more", ""))])).unwrap();
     refuses(&mut state, list(vec![Op::Put(Put::new("another", "")), sorted()]), "keys to sort");
+}
+
+#[test]
+fn the_limit_on_sorted_keys_spares_a_queue_that_is_read_in_its_own_order() {
+    let mut state = state(0);
+    let waiter = |id| [Command::OpenSession(OpenSession::new(id, 60_000, "app")), Command::Claim(Claim::new("q", id))];
+    let requests = (1..=SORT_KEYS_MAX as u64 + 1).map(SessionId).flat_map(waiter).map(Into::into).collect();
+    state.apply(&Entry { requests, ..Entry::default() });
+    let first =
+        |sort| list(vec![Op::Range(Range { sort, limit: 1, ..Range::new(Select::Span(Span::Prefix("q/".into()))) })]);
+    assert!(apply(&mut state, first(Sort::CreateRevision)).is_ok());
+    refuses(&mut state, first(Sort::Value), "keys to sort");
 }
 
 #[test]
