@@ -43,6 +43,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             ) => {
                 findings.broken(*end, format!("{write} was forgotten too soon: {why:?}"));
             }
+            // A session that has ended can't give the first answer.
+            Err(why @ Refusal::SessionUnknown(of)) if *of != id.session && !made.is_empty() => {
+                findings.broken(*end, format!("{write} was done in {made:?}, but refused: {why:?}"));
+            }
             Err(_) => {}
         }
     }
@@ -78,6 +82,8 @@ mod tests {
         rejects(check, &resent(65, Ok(reply(1)), &[1, 2]), "more than once");
         rejects(check, &resent(64, Ok(reply(2)), &[1]), "got revision 2");
         rejects(check, &resent(64, Ok(TxnReply { succeeded: false, ..reply(1) }), &[1]), "and then");
+        accepts(check, &resent(64, Err(Refusal::SessionUnknown(SessionId(7))), &[1]));
+        rejects(check, &resent(64, Err(Refusal::SessionUnknown(SessionId(8))), &[1]), "but refused");
     }
 
     #[test]

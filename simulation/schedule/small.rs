@@ -11,6 +11,8 @@ const LONG_EVERY: u64 = 41;
 const FLEET_SECONDS: u32 = 30;
 /// The cluster starts in this time.
 const QUIET_MS: u64 = 1_000;
+/// Only seeds with lagging followers take a snapshot after so few entries.
+const LAGGARDS_ENTRIES_MAX: u64 = 12;
 /// The families to draw from. Changes of leader expose the most mistakes.
 const FAMILIES: [(Family, usize); 6] = [
     (Family::Process, 4),
@@ -38,6 +40,12 @@ impl Schedule {
     #[must_use]
     pub fn has_long_ending(&self) -> bool {
         !self.is_small || Chance::new(self.seed, "ending").percent(25)
+    }
+
+    /// Returns true if followers are meant to catch up by snapshot again and again.
+    #[must_use]
+    pub fn has_laggards(&self) -> bool {
+        self.is_small && self.snapshot_entries <= LAGGARDS_ENTRIES_MAX
     }
 
     /// Returns the time before which no fault strikes, in milliseconds.
@@ -81,7 +89,7 @@ impl Schedule {
 
     /// Lets followers catch up by snapshot again and again, while their callers stay connected.
     fn laggards(&mut self, chance: &mut Chance, faults: &mut Vec<(When, Fault)>) {
-        (self.snapshot_entries, self.keep_entries) = (chance.between(4, 12), 0);
+        (self.snapshot_entries, self.keep_entries) = (chance.between(4, LAGGARDS_ENTRIES_MAX), 0);
         for at in (QUIET_MS..self.millis() - QUIET_MS).step_by(1_500) {
             let (whom, ms) = (Whom::Follower(chance.within(1..=2)), Ms(chance.between(400, 1_200)));
             faults.push((When::At(at), Fault::Apart { whom, ms }));

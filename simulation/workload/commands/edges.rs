@@ -41,26 +41,30 @@ pub(in crate::workload) async fn crowd(mut worker: Worker) {
 }
 
 /// Resends a write while its number is the oldest that the session remembers, and again when the
-/// session has just forgotten it.
+/// session has just forgotten it. Half of these writes are refused at first, because a key's
+/// session is opened too late.
 async fn resend_writes(worker: &mut Worker) {
     let session = random_session_id();
     while !open(worker, session, LONG_TTL_MS).await {
         worker.rest(500.0, 2_000.0).await;
     }
-    let first = 1 + worker.below(100) as u64;
+    let (first, late) = (1 + worker.below(100) as u64, worker.chance(0.5).then(random_session_id));
     for ahead in [0, REMEMBERED - 1, 0, REMEMBERED, 0] {
-        write(worker, RequestId { session, sequence: first + ahead }).await;
+        write(worker, RequestId { session, sequence: first + ahead }, late).await;
+        if let Some(late) = late {
+            open(worker, late, LONG_TTL_MS).await;
+        }
         worker.rest(1.0, 1_000.0).await;
     }
 }
 
-async fn write(worker: &mut Worker, id: RequestId) {
+async fn write(worker: &mut Worker, id: RequestId, late: Option<SessionId>) {
     let attempt = Attempt { id, start: worker.recorder().now(), answer: None };
     let recorded = worker.recorder().push(|history| &mut history.retries, attempt);
     let caller = worker.new_direct_caller();
     let asked = caller.ask(move |service| async move {
         // The previous version makes each answer depend on the moment of its write.
-        let then = vec![Op::Put(Put { prev: true, ..Put::new(KEY, value(id)) })];
+        let then = vec![Op::Put(Put { prev: true, session: late, ..Put::new(KEY, value(id)) })];
         match service.write(Txn { then, ..Txn::default() }, Some(id)).await {
             Err(ServiceError::Refused(refusal)) => Ok(Err(refusal)),
             other => other.map(Ok),

@@ -2,7 +2,7 @@
 //!
 //! Methods return `None` unless the command got a regular reply.
 
-use std::time::Duration;
+use std::{mem::take, time::Duration};
 
 use ringfence_probes::hit;
 use tokio::time::{sleep, timeout};
@@ -52,8 +52,13 @@ impl Client {
     }
 
     pub async fn call(&mut self, command: Command) -> Option<Reply> {
+        self.pipeline(vec![command]).await
+    }
+
+    /// Sends the commands together, and returns the last reply.
+    pub async fn pipeline(&mut self, commands: Vec<Command>) -> Option<Reply> {
         let mut socket = self.connect().await?;
-        let reply = self.record(&mut socket, command).await?;
+        let reply = self.record(&mut socket, commands).await?;
         self.socket = Some(socket);
         Some(reply)
     }
@@ -66,10 +71,11 @@ impl Client {
         self.expect_ok(&mut socket, &watch).await?;
         let until = self.worker.recorder().now();
         if let Some(holder) = holder {
-            self.record(&mut socket, Command::Get).await.filter(|value| *value == Reply::Text(holder.to_owned()))?;
+            let value = self.record(&mut socket, vec![Command::Get]).await;
+            value.filter(|value| *value == Reply::Text(holder.to_owned()))?;
         }
         self.expect_ok(&mut socket, &request(&["MULTI"])).await?;
-        let reply = self.record(&mut socket, Command::Exec { from, until, command: Box::new(command) }).await?;
+        let reply = self.record(&mut socket, vec![Command::Exec { from, until, command: Box::new(command) }]).await?;
         self.socket = Some(socket);
         Some(reply)
     }
@@ -92,31 +98,38 @@ impl Client {
         (reply == Reply::Text("OK".to_owned())).then_some(())
     }
 
-    /// Sends a command, and records it with its outcome.
-    async fn record(&mut self, socket: &mut Socket, command: Command) -> Option<Reply> {
-        let (recorder, requests) = (self.worker.recorder().clone(), encode(&self.key, &command));
-        let is_exec = matches!(command, Command::Exec { .. });
-        let (client, server, key, start) = (self.worker.me(), socket.server, self.key.clone(), recorder.now());
-        let call = Call { client, server, start, end: start, key, command, outcome: Outcome::Unknown };
-        let recorded = recorder.push(|history| &mut history.redis.calls, call);
-        let replied = timeout(self.worker.deadline(), exchange(socket, &requests, is_exec)).await;
-        let (outcome, reply) = match replied.ok().flatten() {
-            None => {
-                hit(marks::UNANSWERED);
-                return None;
-            }
-            Some(Reply::Error(error)) if REFUSALS.iter().any(|kind| error.starts_with(kind)) => {
-                hit(marks::REFUSED);
-                (Outcome::Refused(error), None)
-            }
-            Some(reply) => (Outcome::Replied(reply.clone()), Some(reply)),
-        };
-        recorded.update(|call, now| (call.end, call.outcome) = (now, outcome));
-        reply
+    /// Sends the commands, and records each with its outcome.
+    async fn record(&mut self, socket: &mut Socket, commands: Vec<Command>) -> Option<Reply> {
+        let recorder = self.worker.recorder().clone();
+        let mut unsent: String = commands.iter().map(|command| encode(&self.key, command)).collect();
+        let (client, server, start) = (self.worker.me(), socket.server, recorder.now());
+        let sent = Vec::from_iter(commands.into_iter().map(|command| {
+            let (key, is_exec) = (self.key.clone(), matches!(command, Command::Exec { .. }));
+            let call = Call { client, server, start, end: start, key, command, outcome: Outcome::Unknown };
+            (recorder.push(|history| &mut history.redis.calls, call), is_exec)
+        }));
+        let mut last = None;
+        for (recorded, is_exec) in sent {
+            let replied = timeout(self.worker.deadline(), exchange(socket, &take(&mut unsent), is_exec)).await;
+            let outcome;
+            (outcome, last) = match replied.ok().flatten() {
+                None => {
+                    hit(marks::UNANSWERED);
+                    return None;
+                }
+                Some(Reply::Error(error)) if REFUSALS.iter().any(|kind| error.starts_with(kind)) => {
+                    hit(marks::REFUSED);
+                    (Outcome::Refused(error), None)
+                }
+                Some(reply) => (Outcome::Replied(reply.clone()), Some(reply)),
+            };
+            recorded.update(|call, now| (call.end, call.outcome) = (now, outcome));
+        }
+        last
     }
 }
 
-/// Sends the requests that encode one command, and returns that command's reply.
+/// Sends the requests, and returns the next command's reply.
 async fn exchange(socket: &mut Socket, requests: &str, is_exec: bool) -> Option<Reply> {
     let first = socket.ask(requests).await?;
     if !is_exec || first != Reply::Text("QUEUED".to_owned()) {

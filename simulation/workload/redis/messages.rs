@@ -15,8 +15,8 @@ use crate::{
 pub(in crate::workload) async fn publisher(worker: Worker) {
     let mut client = Client::new(worker, CHANNEL.to_owned());
     while client.pause(500.0).await {
-        let message = client.worker.value();
-        client.call(Command::Publish { message }).await;
+        let burst = (0..=client.worker.below(3)).map(|_| Command::Publish { message: client.worker.value() }).collect();
+        client.pipeline(burst).await;
     }
 }
 
