@@ -45,6 +45,12 @@ impl Expected {
             _ => None,
         }
     }
+
+    /// The length of the seeds, if the mistake needs faults that outlast a small seed.
+    #[must_use]
+    pub fn seconds(&self) -> Option<u32> {
+        matches!(self.bug, Bug::LostAnswerForgotten | Bug::LateClaimStays).then_some(60)
+    }
 }
 
 /// Generates the table of expected results, from one line for each mistake.
@@ -95,7 +101,7 @@ pub const EXPECTED: &[Expected] = expected! {
     ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"], "On a link, the reply to a cancelled call goes to another call.";
     RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"], "After a link breaks, the client treats its sent calls as unsent, and repeats them.";
     LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"], "When a member announces that it is closing, the client repeats its open calls at once.";
-    FrameReadTwice, Network, false, ["watches", "one_effect"], "A link reads a message twice if only a part of the next one has arrived.";
+    FrameReadTwice, Moments, false, ["watches", "one_effect"], "A link reads a message twice if only a part of the next one has arrived.";
     LevelRaisedTooEarly, Storm, false, ["levels"], "The leader raises the feature level although a member hasn't reported its own.";
     LevelNotAsked, Default, false, ["levels"], "A member checks a write against its own feature level instead of the cluster's.";
     AnewKeepsCreation, Default, false, ["transactions"], "A key that one command deletes and creates again keeps its creation revision.";
@@ -367,6 +373,7 @@ pub fn broken(expected: &Expected, seed: u64, seconds: Option<u32>, without: Opt
     {
         return kept.broken(seed, true).filter(|_| kept.broken(seed, false).is_none()).map(|it| it.checker.to_owned());
     }
+    let seconds = seconds.or(expected.seconds());
     let verdict = |bug| {
         if let Some(scenario) = expected.scenario().and_then(crate::scenarios::by_name) {
             return Vec::from_iter(scenario.run(seed, bug).err().map(|broken| broken.checker.to_owned()));

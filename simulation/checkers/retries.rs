@@ -29,8 +29,11 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             attempts.iter().any(|it| it.id.session == id.session && it.id.sequence >= id.sequence + by && it.start < at)
         };
         match answer {
-            Ok(reply) if !made.contains(&reply.revision) => {
+            Ok(reply) if reply.succeeded && !made.contains(&reply.revision) => {
                 findings.broken(*end, format!("{write} got revision {}, but was done in {made:?}", reply.revision));
+            }
+            Ok(reply) if !reply.succeeded && !made.is_empty() => {
+                findings.broken(*end, format!("{write} was done in {made:?}, but its comparison failed"));
             }
             Ok(reply) => match first.insert(write.clone(), reply) {
                 Some(old) if old != reply => findings.broken(*end, format!("{write} got {old:?}, and then {reply:?}")),
@@ -54,7 +57,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use ringfence_core::{RequestId, SessionId};
+    use ringfence_core::{OpReply, RequestId, SessionId};
 
     use super::{super::hand::*, *};
     use crate::history::History;
@@ -81,7 +84,9 @@ mod tests {
         accepts(check, &resent(64, Ok(reply(1)), &[1]));
         rejects(check, &resent(65, Ok(reply(1)), &[1, 2]), "more than once");
         rejects(check, &resent(64, Ok(reply(2)), &[1]), "got revision 2");
-        rejects(check, &resent(64, Ok(TxnReply { succeeded: false, ..reply(1) }), &[1]), "and then");
+        rejects(check, &resent(64, Ok(TxnReply { succeeded: false, ..reply(1) }), &[1]), "comparison failed");
+        let other_results = TxnReply { results: vec![OpReply::Txn(reply(1))], ..reply(1) };
+        rejects(check, &resent(64, Ok(other_results), &[1]), "and then");
         accepts(check, &resent(64, Err(Refusal::SessionUnknown(SessionId(7))), &[1]));
         rejects(check, &resent(64, Err(Refusal::SessionUnknown(SessionId(8))), &[1]), "but refused");
     }

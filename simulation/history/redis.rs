@@ -12,6 +12,8 @@ pub const PREFIX: &str = "sim:";
 pub const CHANNEL: &str = "news";
 /// The keys that only `INCR` writes; see [`Tally`].
 pub const COUNTERS: [&str; 3] = ["tally:a", "tally:b", "tally:c"];
+/// The key to which a script writes the sum of the counters, which it only reads.
+pub const SUM: &str = "tally:sum";
 /// For a lock that is based on `TIME`: how long the lock's key stays after the holder's deadline
 /// has passed.
 pub const KEY_OUTLASTS_MS: u64 = 1_000;

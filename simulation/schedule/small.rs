@@ -81,6 +81,7 @@ impl Schedule {
             _ if profile == Profile::Calm => {}
             0..3 if is_protocol => {}
             3..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
+            0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0 if profile == Profile::Default => schedule.laggards(&mut chance, &mut faults),
             _ => schedule.small_faults(&mut chance, &mut faults),
         }
@@ -116,6 +117,7 @@ impl Schedule {
         if self.profile == Profile::Sets && chance.percent(50) {
             self.lost_requeues(faults);
         }
+        self.choppy_connections(faults);
         self.halved_changes(faults);
         self.moments(faults);
         match self.profile {
@@ -123,6 +125,16 @@ impl Schedule {
             Profile::Lies => self.lie(faults),
             Profile::Default | Profile::Storm if chance.percent(30) => self.upgrade(faults),
             _ => {}
+        }
+    }
+
+    /// In some seeds, breaks the clients' connections again and again, so that streams resume often.
+    fn choppy_connections(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "choppy");
+        let end = if chance.percent(25) { self.millis() - QUIET_MS } else { 0 };
+        for at in (QUIET_MS..end).step_by(300) {
+            let (whom, ms) = (Whom::Server(chance.between(1, self.servers.into())), Ms(chance.between(20, 200)));
+            faults.push((When::At(at), Fault::Broken { whom, permille: 1000, ms }));
         }
     }
 

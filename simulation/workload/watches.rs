@@ -87,6 +87,10 @@ async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f
     };
     let open = worker.recorder().watch(worker.me(), &plan.prefix, plan.from, plan.snapshot);
     let Ok(watcher) = client.watch(options).await.inspect_err(|error| open.told(failed(error))) else { return 0 };
+    // Tell the checker where a watch from the present begins, or it couldn't miss the first events.
+    if plan.from == 0 && !plan.snapshot {
+        open.told(Told::Progress { revision: watcher.next_revision() - 1 });
+    }
     let mut reading = Reading { watcher, open, snapshot: Vec::new() };
     if enduring {
         to_the_end(worker, &mut reading).await;

@@ -1,14 +1,19 @@
 //! A script over several keys runs atomically and at most once, and never after a refusal. Scripts
 //! keep the order of their pipeline, and follow every script that was answered before they began.
+//! A key that a script only reads is unchanged when the script's writes take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     checkers::{Findings, facts::Facts},
-    history::redis::{Outcome, Reply, Tally},
+    history::{
+        Version,
+        redis::{COUNTERS, Outcome, Reply, SUM, Tally},
+    },
 };
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    check_sums(facts, findings);
     let tallies = &facts.history.redis.tallies;
     let refused = tallies.iter().filter(|tally| matches!(tally.outcome, Outcome::Refused(_)));
     let refused: BTreeSet<&str> = refused.map(|tally| tally.id.as_str()).collect();
@@ -40,6 +45,22 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             broken(format!("it overtook {}", earlier.id));
         }
         answered.push((tally, total));
+    }
+}
+
+fn check_sums(facts: &Facts<'_>, findings: &mut Findings) {
+    let versions = |key| facts.by_key.get(format!("redis/0/{key}").as_str()).into_iter().flatten().copied();
+    let number = |version: &Version| version.value.as_ref()?.parse::<u64>().ok();
+    let count = |key, revision| versions(key).rfind(|version| version.revision <= revision).and_then(number);
+    let sum = |revision| COUNTERS.into_iter().filter_map(|key| count(key, revision)).sum::<u64>();
+    for written in versions(SUM).filter(|version| version.value.is_some()) {
+        // Several scripts may share a revision.
+        let (revision, possible) = (written.revision, sum(written.revision - 1)..=sum(written.revision));
+        if !number(written).is_some_and(|sum| possible.contains(&sum)) {
+            let what =
+                format!("revision {revision} has the sum {:?}, but the counters had {possible:?}", written.value);
+            findings.broken(facts.made_at(revision).unwrap_or_default(), what);
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use ringfence_core::KeyVersion;
 
 use super::{expiry, linearizable, messages, owners, scripts, tokens};
 use crate::{
-    checkers::hand::{accepts, calls, log, rejects, version},
+    checkers::hand::{accepts, calls, changes, log, of_log, rejects, version},
     history::{
         Entry, History, MS, Time,
         redis::{Belief, Call, Command, KeyState, Outcome, Reply, Stored, Subscription, Tally, Value},
@@ -214,6 +214,17 @@ fn a_script_over_several_keys_is_atomic_and_runs_once_in_order() {
     two_workers.redis.tallies[1].start += 1;
     accepts(scripts::check, &two_workers);
     rejects(scripts::check, &pipeline(Outcome::Refused("LOADING".into()), got(2, 2, "a")), "despite");
+}
+
+#[test]
+fn a_script_writes_only_if_the_keys_that_it_has_read_are_unchanged() {
+    let summed = |sum| {
+        let writes = [("a", "1"), ("b", "2"), ("sum", sum)].into_iter().zip(1..);
+        let entry = |((key, value), nth)| (nth, changes(&[version(nth, &format!("redis/0/tally:{key}"), Some(value))]));
+        of_log(writes.map(entry).collect())
+    };
+    accepts(scripts::check, &summed("3"));
+    rejects(scripts::check, &summed("1"), "the counters had");
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! Workers that take sessions to the limits that the guarantees state.
 
 use futures::future::try_join_all;
-use ringfence_core::{Command, Op, OpenSession, Put, RequestId, SessionId, Txn, limits::EXPIRIES_PER_ENTRY_MAX};
+use ringfence_core::{
+    Command, Compare, Op, OpenSession, Put, Relation::Greater, RequestId, SessionId, Target::Version, Txn,
+    limits::EXPIRIES_PER_ENTRY_MAX,
+};
 use ringfence_service::{ServiceError, writes::random_session_id};
 
+use super::only;
 use crate::{
     history::retries::{Attempt, KEY, REMEMBERED, value},
     workload::worker::Worker,
@@ -41,33 +45,40 @@ pub(in crate::workload) async fn crowd(mut worker: Worker) {
 }
 
 /// Resends a write while its number is the oldest that the session remembers, and again when the
-/// session has just forgotten it. Half of these writes are refused at first, because a key's
-/// session is opened too late.
+/// session has just forgotten it. Most writes need a session or a key that comes only after their
+/// first attempt, so that a second execution would end differently.
 async fn resend_writes(worker: &mut Worker) {
-    let session = random_session_id();
+    let (session, late) = (random_session_id(), random_session_id());
     while !open(worker, session, LONG_TTL_MS).await {
         worker.rest(500.0, 2_000.0).await;
     }
-    let (first, late) = (1 + worker.below(100) as u64, worker.chance(0.5).then(random_session_id));
+    let (first, late_key, needs) = (1 + worker.below(100) as u64, format!("g/{}", late.0), worker.below(3));
+    let compare = Vec::from_iter((needs == 1).then(|| Compare::new(late_key.clone().into(), Greater, Version(0))));
+    let mut comes_late = Some(Put { session: Some(late), ..Put::new(late_key, worker.value()) });
     for ahead in [0, REMEMBERED - 1, 0, REMEMBERED, 0] {
-        write(worker, RequestId { session, sequence: first + ahead }, late).await;
-        if let Some(late) = late {
+        let id = RequestId { session, sequence: first + ahead };
+        // The previous version makes each answer depend on the moment of its write.
+        let put = Put { prev: true, session: (needs == 2).then_some(late), ..Put::new(KEY, value(id)) };
+        write(worker, id, Txn { compare: compare.clone(), then: vec![Op::Put(put)], ..Txn::default() }).await;
+        if let Some(put) = comes_late.take() {
             open(worker, late, LONG_TTL_MS).await;
+            drop(worker.propose(only(Op::Put(put))).await);
         }
         worker.rest(1.0, 1_000.0).await;
     }
 }
 
-async fn write(worker: &mut Worker, id: RequestId, late: Option<SessionId>) {
+async fn write(worker: &mut Worker, id: RequestId, txn: Txn) {
     let attempt = Attempt { id, start: worker.recorder().now(), answer: None };
     let recorded = worker.recorder().push(|history| &mut history.retries, attempt);
     let caller = worker.new_direct_caller();
-    let asked = caller.ask(move |service| async move {
-        // The previous version makes each answer depend on the moment of its write.
-        let then = vec![Op::Put(Put { prev: true, session: late, ..Put::new(KEY, value(id)) })];
-        match service.write(Txn { then, ..Txn::default() }, Some(id)).await {
-            Err(ServiceError::Refused(refusal)) => Ok(Err(refusal)),
-            other => other.map(Ok),
+    let asked = caller.ask(move |service| {
+        let txn = txn.clone();
+        async move {
+            match service.write(txn, Some(id)).await {
+                Err(ServiceError::Refused(refusal)) => Ok(Err(refusal)),
+                other => other.map(Ok),
+            }
         }
     });
     if let Ok(answer) = asked.await {

@@ -9,7 +9,7 @@ use super::{
     wire::request,
 };
 use crate::{
-    history::redis::{COUNTERS, Outcome, Reply, Tally},
+    history::redis::{COUNTERS, Outcome, Reply, SUM, Tally},
     workload::worker::Worker,
 };
 
@@ -22,14 +22,26 @@ const TALLY: &str = "
     redis.call('HSET', KEYS[1], 'last', ARGV[1])
     if ARGV[3] ~= '' then error(ARGV[3]) end
     return {redis.call('HINCRBY', KEYS[1], 'total', 1), sum, previous}";
+const ADD_UP: &str = "
+    local sum = 0
+    for place = 2, #KEYS do sum = sum + (redis.call('GET', KEYS[place]) or 0) end
+    return redis.call('SET', KEYS[1], sum)";
 
 pub(in crate::workload) async fn tallier(worker: Worker) {
     let mut client = Client::new(worker, "tally".to_owned());
     while client.pause(1_000.0).await {
-        if pipeline(&mut client).await.is_some() {
+        if client.worker.chance(0.3) {
+            add_up(&mut client).await;
+        } else if pipeline(&mut client).await.is_some() {
             hit(marks::TALLIED);
         }
     }
+}
+
+/// Records nothing, because the checker finds the sum in the log.
+async fn add_up(client: &mut Client) -> Option<Reply> {
+    let (mut socket, [a, b, c]) = (client.connect().await?, COUNTERS);
+    timeout(client.worker.deadline(), socket.ask(&request(&["EVAL", ADD_UP, "4", SUM, a, b, c]))).await.ok()?
 }
 
 async fn pipeline(client: &mut Client) -> Option<()> {
