@@ -63,7 +63,7 @@ fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
         saved: tokens(&saved)?,
         restored: tokens(&restored)?,
         first_token: first_token(restored.clone())?,
-        ttls_ms: ttls_ms(&saved),
+        ttls_ms: ttls_ms(&saved, saved.read(&Stats)?.clock_ms),
         lives_ms: lives_ms(restored)?,
     };
     worker.recorder().add(|history| history.restores.push(restore));
@@ -91,9 +91,13 @@ fn tokens(state: &State) -> Result<Tokens, Refusal> {
     Ok(tokens)
 }
 
-fn ttls_ms(state: &State) -> BTreeMap<u64, u64> {
+/// Returns the time that a restore owes each session. A session past its deadline gets none: it
+/// has ended, and only waits for the entry that removes it.
+fn ttls_ms(state: &State, clock_ms: u64) -> BTreeMap<u64, u64> {
     let ttl_of = |record| match record {
-        Record::Session(session) if session.kind != SessionKind::Attached => Some((session.id.0, session.ttl_ms)),
+        Record::Session(session) if session.kind != SessionKind::Attached => {
+            Some((session.id.0, if session.deadline_ms > clock_ms { session.ttl_ms } else { 0 }))
+        }
         _ => None,
     };
     state.records().map_while(Result::ok).filter_map(ttl_of).collect()
