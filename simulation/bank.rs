@@ -49,7 +49,7 @@ impl Expected {
     /// The length of the seeds, if the mistake needs faults that outlast a small seed.
     #[must_use]
     pub fn seconds(&self) -> Option<u32> {
-        matches!(self.bug, Bug::SnapshotWakesNobody | Bug::LostAnswerForgotten | Bug::LateClaimStays).then_some(60)
+        matches!(self.bug, Bug::LostAnswerForgotten | Bug::LateClaimStays).then_some(60)
     }
 }
 

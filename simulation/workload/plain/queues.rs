@@ -182,7 +182,9 @@ async fn take(
     let open = worker.begin(action);
     let caller = GrpcCaller { patience, ..worker.new_grpc_caller() };
     let place = Place { key: format!("{name}/{:x}", lease.id), name, token: 0 };
-    let waited = worker.stop().or(wait(worker, caller, way, place, lease)).await;
+    // A small seed ends before a lost wake-up is overdue, so a patient waiter stays on.
+    let end = if patience == LONG_PATIENCE { worker.common.cut.clone() } else { worker.stop() };
+    let waited = end.or(wait(worker, caller, way, place, lease)).await;
     match waited.unwrap_or_else(|| Err(Status::cancelled("the work is over"))) {
         Ok(place) => {
             open.end(Ended::Ok(Answer::Token { token: place.token }));
