@@ -91,7 +91,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 }
             }
         }
-        for (session, ttl_ms) in &entry.opened {
+        for (session, ttl_ms) in entry.opened.iter().chain(&entry.alive) {
             ttls.insert(*session, *ttl_ms);
             renewed.insert(*session, at);
         }
@@ -201,6 +201,14 @@ mod tests {
     fn an_end_within_the_bound_is_accepted() {
         accepts(check, &session(Some(13)));
         accepts(check, &session(Some(14)));
+    }
+
+    #[test]
+    fn a_late_opening_starts_the_lease_anew() {
+        let mut history = session(Some(20));
+        rejects(check, &history, "would have been in time");
+        history.entries.get_mut(&20).unwrap().alive.push((7, 10_000));
+        accepts(check, &history);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! away from it only if another member passes. So no call moves while the whole cluster has no
 //! leader.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_proto::v1::Consistency;
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 impl Dispatcher {
     /// Waits until this member fails its health check while another member passes it. Later calls
     /// prefer the healthy member. Cancel safe.
-    pub(crate) async fn out_of_touch(&self, address: &Address) {
+    pub(crate) async fn out_of_touch(self: &Arc<Self>, address: &Address) {
         loop {
             sleep(jitter(PERIOD)).await;
             if self.in_touch(address).await {
@@ -44,7 +44,14 @@ impl Dispatcher {
     }
 
     /// Checks whether the member answers a read that needs a quorum. Reuses a recent result.
-    pub(crate) async fn in_touch(&self, address: &Address) -> bool {
+    pub(crate) async fn in_touch(self: &Arc<Self>, address: &Address) -> bool {
+        // The check has its own task, because a watch isn't polled while it waits for its reader.
+        // It would then hold up the checks of all other calls.
+        let (dispatcher, address) = (self.clone(), address.clone());
+        tokio::spawn(async move { dispatcher.check_health(&address).await }).await.unwrap_or(false)
+    }
+
+    async fn check_health(&self, address: &Address) -> bool {
         let last = self.health.lock().entry(address.clone()).or_default().clone();
         let mut last = last.lock().await;
         if let Some((asked, answer)) = *last
@@ -55,5 +62,24 @@ impl Dispatcher {
         let answer = self.probe(address, Consistency::Linearizable, TIMEOUT).await.is_some();
         *last = Some((Instant::now(), answer));
         answer
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use tokio::{net::TcpListener, time::timeout};
+
+    use super::*;
+    use crate::Client;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_that_is_no_longer_polled_holds_up_no_other_check() {
+        let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::builder([hung.local_addr().unwrap().to_string()]).build().unwrap();
+        let dispatcher = client.dispatcher();
+        let address = dispatcher.addresses().remove(0);
+        let mut neglected = Box::pin(dispatcher.in_touch(&address));
+        assert!(futures::poll!(&mut neglected).is_pending());
+        assert_eq!(timeout(Duration::from_secs(600), dispatcher.in_touch(&address)).await, Ok(false));
     }
 }
