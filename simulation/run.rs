@@ -321,7 +321,7 @@ fn weights(schedule: &Schedule) -> Weights {
     let weights = if schedule.is_small { Weights::draw_small(&mut rng) } else { Weights::draw(&mut rng) };
     match (schedule.profile, schedule.is_small) {
         (Profile::Moments, false) => weights.with_every_kind(),
-        // A protocol's few workers would all wait at the lagging member, and the log would stand still.
+        // A protocol's few workers may all wait at the lagging member, but the log must move on.
         (Profile::ZooKeeper | Profile::Redis, true) if schedule.has_laggards() => {
             Weights { writers: 3, calls_per_second: 40.0, ..weights.without_workers() }
         }

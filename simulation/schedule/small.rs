@@ -128,7 +128,7 @@ impl Schedule {
         }
     }
 
-    /// In some seeds, breaks the clients' connections again and again, so that streams resume often.
+    /// In some seeds, keeps breaking the clients' connections, so that streams resume often.
     fn choppy_connections(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "choppy");
         let end = if chance.percent(25) { self.millis() - QUIET_MS } else { 0 };

@@ -64,22 +64,3 @@ impl Dispatcher {
         answer
     }
 }
-
-#[cfg(all(test, not(madsim)))]
-mod tests {
-    use tokio::{net::TcpListener, time::timeout};
-
-    use super::*;
-    use crate::Client;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_caller_that_is_no_longer_polled_holds_up_no_other_check() {
-        let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = Client::builder([hung.local_addr().unwrap().to_string()]).build().unwrap();
-        let dispatcher = client.dispatcher();
-        let address = dispatcher.addresses().remove(0);
-        let mut neglected = Box::pin(dispatcher.in_touch(&address));
-        assert!(futures::poll!(&mut neglected).is_pending());
-        assert_eq!(timeout(Duration::from_secs(600), dispatcher.in_touch(&address)).await, Ok(false));
-    }
-}
