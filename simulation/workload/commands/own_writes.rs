@@ -1,6 +1,7 @@
 //! A caller that reads each write as soon as it is acknowledged. It runs on the member's machine,
 //! because a message's way would give the member time to catch up.
 
+use futures::FutureExt as _;
 use ringfence_consensus::Consensus as _;
 use ringfence_core::{
     Op, Put, Span, Txn,
@@ -54,8 +55,9 @@ impl Member {
         let freshness = if is_stale { Freshness::AtLeast(0) } else { Freshness::Linearizable };
         let (answer, header) = self.service.read(&range, freshness).await?;
         // A member that can't get its own writes answers with what it has.
-        let is_cut_off = self.world.node(self.server).is_none_or(|node| node.leadership().cut_off);
-        let min_revision = if is_cut_off || began.elapsed() >= PATIENCE { 0 } else { written };
+        let node = self.world.node(self.server);
+        let is_stuck = node.is_none_or(|node| node.leadership().cut_off || node.held_up().now_or_never().is_some());
+        let min_revision = if is_stuck || began.elapsed() >= PATIENCE { 0 } else { written };
         let read = if is_stale { Read::Stale { min_revision } } else { Read::Linearizable };
         let found = answer.keys.iter();
         let found = found.map(|it| Seen { key: text(&it.key), value: text(&it.value), mod_revision: it.mod_revision });
