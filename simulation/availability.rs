@@ -24,7 +24,7 @@ const WELL_FOR: u32 = 4;
 /// Probes all servers until all has been well for a while. Run it on a client's machine.
 pub async fn check(world: World) -> Result<(), String> {
     let (began, election) = (Instant::now(), Duration::from_millis(world.plan().election_timeout_ms_max));
-    let timeouts = if world.has_dropped_large() { TIMEOUTS_WITH_LOST_ENTRIES } else { TIMEOUTS };
+    let timeouts = if world.drops_large() { TIMEOUTS_WITH_LOST_ENTRIES } else { TIMEOUTS };
     let bound = election * timeouts + world.plan().round_trip * ROUND_TRIPS;
     let (mut served, mut unwell, mut longest) = (began, began, Duration::ZERO);
     // When each server last served, or was last seen to be unready.

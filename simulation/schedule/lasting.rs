@@ -6,10 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::{Injector, Kept, chance::Chance, simulated::SimulatedTarget};
-use crate::{
-    availability::serves,
-    world::{Machine, World},
-};
+use crate::world::{Machine, World};
 
 /// The time in which a repaired cluster finishes its founding or a change of members.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
@@ -36,23 +33,7 @@ pub async fn mend_core(world: &World, faults: &Injector<SimulatedTarget>) -> Opt
     for id in world.servers().into_iter().filter(|id| !core.contains(id)) {
         break_further(world, id, &mut chance);
     }
-    if world.leader().is_some_and(|leader| core.contains(&leader)) {
-        stall_core(world, &core, &mut chance).await;
-    }
     Some(core)
-}
-
-/// Drops the core's entries until its leader has given way. The other servers are broken, so the
-/// core must find a leader again by itself.
-async fn stall_core(world: &World, core: &[u64], chance: &mut Chance) {
-    let links = || core.iter().flat_map(|from| core.iter().map(move |to| (*from, *to)));
-    let stall = Duration::from_millis(world.plan().election_timeout_ms_max * chance.between(7, 12));
-    links().for_each(|(from, to)| world.drop_large(from, to));
-    world.recorder().fault("stalled-core", format!("stalled-core whom={core:?} ms={}", stall.as_millis()), true);
-    // A leader gives way only if it has an entry to commit.
-    let write = world.on_client(1, serves(world.leader().unwrap_or(core[0]), stall));
-    drop(tokio::join!(write, sleep(stall)));
-    links().for_each(|(from, to)| world.pass_large(from, to));
 }
 
 /// Repairs everything, and returns one voter that has its data.

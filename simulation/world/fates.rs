@@ -95,7 +95,6 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
-    pub(super) has_narrowed: bool,
     /// The time that each of a snapshot's first chunks takes.
     pub(super) snapshot_gap: Duration,
     /// The active faults of connections.
@@ -120,7 +119,6 @@ impl Net {
             confirmations: BTreeMap::new(),
             cut: BTreeSet::new(),
             narrow: BTreeSet::new(),
-            has_narrowed: false,
             snapshot_gap: Duration::ZERO,
             disturbances: Vec::new(),
             troubled: BTreeMap::new(),

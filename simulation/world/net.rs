@@ -37,13 +37,6 @@ impl World {
     /// Drops the entries and snapshots from one server to another, as a wrong MTU does.
     pub fn drop_large(&self, from: u64, to: u64) {
         self.inner().net.narrow.insert((Machine::Server(from), Machine::Server(to)));
-        self.inner().net.has_narrowed = true;
-        self.note_weather();
-    }
-
-    /// Ends [`Self::drop_large`].
-    pub fn pass_large(&self, from: u64, to: u64) {
-        self.inner().net.narrow.remove(&(Machine::Server(from), Machine::Server(to)));
         self.note_weather();
     }
 
@@ -53,10 +46,10 @@ impl World {
         self.note_weather();
     }
 
-    /// Returns true if any link has dropped entries since the network was last healed.
+    /// Returns true if any link drops entries.
     #[must_use]
-    pub fn has_dropped_large(&self) -> bool {
-        self.inner().net.has_narrowed
+    pub fn drops_large(&self) -> bool {
+        !self.inner().net.narrow.is_empty()
     }
 
     /// Sets the duration of a server's syncs. Returns false if there is no such server.
@@ -122,7 +115,6 @@ impl World {
         }
         self.inner().net.slow.clear();
         self.inner().net.narrow.clear();
-        self.inner().net.has_narrowed = false;
         self.inner().net.disturbances.clear();
         self.messages(MessageFaults::default());
     }
