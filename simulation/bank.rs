@@ -194,6 +194,12 @@ pub const EXPECTED: &[Expected] = expected! {
     OpeningNotRenewed, Default, true, ["deadlines"], "A resent opening of a session is acknowledged without renewing it.";
     GrantedAttemptDismissed, Default, true, ["one_owner"], "A higher attempt's withdrawal dismisses a lower attempt of a granted claim.";
     OwnWriteMissed, Default, true, ["revision_order"], "A follower's stale read misses a write that the follower has acknowledged.";
+    FollowerCommitsUnsynced, Default, true, ["majorities"], "A follower commits an announced entry before its own sync.";
+    LeaderAnnouncesUnsynced, Default, true, ["majorities"], "A leader announces an entry before its own sync.";
+    ReadMissesAnnounced, Default, true, ["majorities", "revision_order", "linearizable_keys"], "A read index covers only what the leader has seen commit.";
+    TwoOfFiveCommit, Default, true, ["majorities"], "A leader sends notices among five voters.";
+    EarlierTermCommitted, Default, false, ["majorities"], "A follower commits an entry of an earlier term, because the leader has it too.";
+    ReplyOfAnotherRequest, Default, false, ["durability", "one_effect", "linearizable_keys"], "A follower takes its replies from the start of an entry.";
 };
 
 /// Returns the expected result for a mistake.

@@ -154,6 +154,11 @@ impl hooks::World for WorldHooks {
         world.recorder().add(|history| history.decisions.push(decision));
     }
 
+    fn appended(&self, index: u64) {
+        let Some((world, server)) = self.member() else { return };
+        world.inner().servers.entry(server).and_modify(|machine| machine.in_term = machine.in_term.max(index));
+    }
+
     fn received(&self, path: &str, message: &dyn std::any::Any) {
         if let Some(world) = self.world() {
             world.received(path, message);

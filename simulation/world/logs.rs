@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Setup, World};
 use crate::history::{self, Decision, Log};
 
-/// Reading all disks takes long, so only one commit in this many is recorded.
+/// Reading all disks takes long, so they are read for only one commit in this many.
 const COMMITS_PER_SAMPLE: u64 = 3;
 
 impl World {
@@ -20,16 +20,21 @@ impl World {
     }
 
     /// Records which disks have synced an entry that `server` is the first to apply. A disk that
-    /// was damaged or replaced may have had it.
+    /// was damaged or replaced may have had it. A copy that a later leader sent counts only with an
+    /// entry of that leader.
     pub(super) fn record_commit(&self, server: u64, index: u64) {
-        if self.plan().real_disks.is_some() || index % COMMITS_PER_SAMPLE != 1 {
+        if self.plan().real_disks.is_some() {
             return;
         }
         let was_lost = |id| self.recorder().read(|history| history.lost_disks.iter().any(|(lost, _)| *lost == id));
-        let has_synced = |disk| read_log::durable(disk).0.last().is_some_and(|(last, _)| *last >= index);
+        let is_skipped = index % COMMITS_PER_SAMPLE != 1;
+        let has_synced = |disk| is_skipped || read_log::durable(disk).0.last().is_some_and(|(last, _)| *last >= index);
         let inner = self.inner();
         let supporters = inner.servers.iter().filter(|(id, machine)| {
-            machine.damaged || machine.setup != Setup::Member || was_lost(**id) || has_synced(&machine.disk)
+            machine.damaged
+                || machine.setup != Setup::Member
+                || was_lost(**id)
+                || (machine.in_term >= index && has_synced(&machine.disk))
         });
         let supporters = supporters.map(|(id, _)| *id).collect();
         let decision = Decision { server, at: self.recorder().now(), index, began: None, supporters };

@@ -73,6 +73,8 @@ pub(super) struct ServerMachine {
     pub(super) rotten: bool,
     /// True if some of the files were deleted, and the server hasn't started successfully since.
     pub(super) damaged: bool,
+    /// The highest index of an entry that the server appended in that entry's own term.
+    pub(super) in_term: u64,
     /// True if the server is to apply its next entry wrongly.
     pub(super) misapplies: bool,
     /// The configuration for the next start.

@@ -297,6 +297,18 @@ bank! {
     GrantedAttemptDismissed = "granted-attempt-dismissed",
     /// A follower's stale read misses a write that the follower has acknowledged.
     OwnWriteMissed = "own-write-missed",
+    /// A follower commits an announced entry before its own sync.
+    FollowerCommitsUnsynced = "follower-commits-unsynced",
+    /// A leader announces an entry before its own sync.
+    LeaderAnnouncesUnsynced = "leader-announces-unsynced",
+    /// A read index covers only what the leader has seen commit.
+    ReadMissesAnnounced = "read-misses-announced",
+    /// A leader sends notices among five voters.
+    TwoOfFiveCommit = "two-of-five-commit",
+    /// A follower commits an entry of an earlier term, because the leader has it too.
+    EarlierTermCommitted = "earlier-term-committed",
+    /// A follower takes its replies from the start of an entry.
+    ReplyOfAnotherRequest = "reply-of-another-request",
 }
 
 thread_local! {

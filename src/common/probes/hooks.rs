@@ -153,6 +153,8 @@ pub trait World {
     fn stamped(&self, term: u64, clock_ms: u64);
     /// Reports that the current server has confirmed a read index, which took this long.
     fn confirmed(&self, index: u64, took: Duration);
+    /// Reports that the current server appends this entry while it follows, or is, its author.
+    fn appended(&self, index: u64);
     /// Reports that the current server is about to grant its vote in this Raft term.
     fn voted(&self, term: u64, candidate: u64);
     /// Reports that the current server received a request message for the gRPC method with this
@@ -241,6 +243,11 @@ pub fn stamped(term: u64, clock_ms: u64) {
 /// See [`World::confirmed`].
 pub fn confirmed(index: u64, took: Duration) {
     ask(|world| world.confirmed(index, took));
+}
+
+/// See [`World::appended`].
+pub fn appended(index: u64) {
+    ask(|world| world.appended(index));
 }
 
 /// See [`World::voted`].

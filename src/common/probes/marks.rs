@@ -57,6 +57,8 @@ marks! {
     /// A leader proposed a write and no quorum answered.
     WRITE_WITHOUT_QUORUM = "write ended without an answer of a quorum",
     WRITE_FORWARDED = "write was forwarded",
+    COMMITTED_EARLY = "follower committed an entry on a notice",
+    ANSWERED_BY_FOLLOWER = "follower took a reply from its own state",
     /// A retried request got the cached reply of its first attempt.
     RETRY_REMEMBERED = "retry was answered from the remembered replies",
     /// A stale read asked for a minimum revision that the member didn't have yet.

@@ -10,7 +10,8 @@ use ringfence_proto::{
 };
 
 use crate::{
-    Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, ProposeError, Proposed, ReadIndexError,
+    Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, Placement, ProposeError, Proposed,
+    ReadIndexError,
 };
 
 /// A log that a majority agrees on.
@@ -21,7 +22,15 @@ pub trait Consensus: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`ProposeError`], which says whether the entry may still be applied.
-    async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError>;
+    async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
+        self.propose_placed(entry, Vec::new()).await
+    }
+
+    /// Proposes like [`Consensus::propose`], and tells followers where their requests are.
+    ///
+    /// # Errors
+    /// See [`ProposeError`].
+    async fn propose_placed(&self, entry: Entry, placements: Vec<Placement>) -> Result<Proposed, ProposeError>;
 
     /// Returns a read index. Once a member has applied the log up to that index, a read on that
     /// member sees every write acknowledged before this call. Works only on the leader, which

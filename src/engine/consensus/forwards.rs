@@ -3,14 +3,15 @@
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{peer::Report, v1};
 
-use crate::{ProposeError, ReadIndexError};
+use crate::{ProposeError, ReadIndexError, Ticket};
 
 /// Handles the writes and reads that followers forward to the leader, and other members' status
 /// requests.
 #[async_trait::async_trait]
 pub trait Forwards: Send + Sync + 'static {
     /// Proposes forwarded requests, and returns one reply for each, in order. `traces` holds the
-    /// waiting callers' `traceparent` headers.
+    /// waiting callers' `traceparent` headers. With a `ticket`, the follower asks for a
+    /// [`crate::Placement`].
     ///
     /// # Errors
     /// As for [`crate::Consensus::propose`].
@@ -18,6 +19,7 @@ pub trait Forwards: Send + Sync + 'static {
         &self,
         requests: Vec<Request>,
         traces: Vec<String>,
+        ticket: Option<Ticket>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError>;
 
     /// Returns a read index that a quorum has confirmed.

@@ -40,6 +40,24 @@ pub struct Member {
     pub voter: bool,
 }
 
+/// Names the requests that a follower has forwarded in one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Ticket {
+    /// The follower's node id.
+    pub member: u64,
+    /// Never 0.
+    pub number: u64,
+}
+
+/// The place of a ticket's requests in an entry. It lets the follower take their replies from its
+/// own state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placement {
+    pub ticket: Ticket,
+    /// The positions among the entry's requests.
+    pub requests: std::ops::Range<usize>,
+}
+
 /// The leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {

@@ -8,7 +8,7 @@
 //! | `node` | Starts and stops a member, and implements the service's interface |
 //! | `offline` | Checks, restores and readdresses a stopped member's data |
 //! | `peer_port` | Answers the other members |
-//! | `replication` | Sends openraft's votes, heartbeats, entries and snapshots |
+//! | `replication` | Sends openraft's votes, heartbeats, entries and snapshots, and our notices |
 //! | `membership` | Founds a cluster, and decides whether this member may take part in it |
 //! | `leadership` | Decides whether this member may stand, and whether a leader stays |
 //! | `admin` | Adds and removes members, and transfers leadership |

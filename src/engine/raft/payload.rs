@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use ringfence_codec::{self as codec, DecodeError};
+use ringfence_consensus::Placement;
 use ringfence_core::Entry;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub struct Proposal {
     pub entry: Arc<Entry>,
     /// The encoding, as stored in the log.
     pub bytes: Bytes,
+    /// Where followers' forwarded requests are. These travel with the entry, but aren't stored.
+    pub placements: Vec<Placement>,
 }
 
 impl Proposal {
@@ -39,7 +42,7 @@ impl Proposal {
 
     /// Decodes bytes from the log or from a member.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { entry: Arc::new(codec::entry_from(&bytes)?), bytes })
+        Ok(Self { entry: Arc::new(codec::entry_from(&bytes)?), bytes, placements: Vec::new() })
     }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_consensus::{Consensus, ForwardError, Leadership, ProposeError, Proposed, ReadIndexError};
+use ringfence_consensus::{Consensus, ForwardError, Leadership, Placement, ProposeError, Proposed, ReadIndexError};
 use ringfence_core::{
     Command, Entry, Op, OpenSession, Put, Refusal, Reply, Request, SessionId, Span, Txn,
     access::{AccessChange, Rights, Role, Rule, User},
@@ -42,6 +42,7 @@ pub struct Fake {
     /// Each proposal consumes a permit, so a test can hold proposals back by taking the permits.
     pub proposal_permits: Semaphore,
     pub entries: Mutex<Vec<Entry>>,
+    pub placements: Mutex<Vec<Placement>>,
     pub forwarded: Mutex<Vec<(u64, usize)>>,
     /// Members that never answer forwarded requests.
     pub mute: Mutex<Vec<u64>>,
@@ -50,12 +51,13 @@ pub struct Fake {
 
 #[ringfence_async_impl::async_impl]
 impl Consensus for Fake {
-    async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
+    async fn propose_placed(&self, entry: Entry, placements: Vec<Placement>) -> Result<Proposed, ProposeError> {
         self.proposal_permits.acquire().await.unwrap().forget();
         let failure = self.failures.lock().pop_front_if(|_| !entry.requests.is_empty());
         if let Some((error, false)) = failure {
             return Err(error);
         }
+        self.placements.lock().extend(placements);
         let replies = self.apply(&entry);
         failure.map_or(Ok(Proposed { index: self.replica.applied(), term: 1, replies }), |(error, _)| Err(error))
     }
@@ -165,6 +167,7 @@ pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> Fak
         forward_failures: Mutex::default(),
         proposal_permits: Semaphore::new(permits),
         entries: Mutex::default(),
+        placements: Mutex::default(),
         forwarded: Mutex::default(),
         mute: Mutex::default(),
         read_rounds: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
+use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{peer::Report, v1};
 
@@ -34,9 +34,10 @@ impl Forwards for Forwarded {
         &self,
         mut requests: Vec<Request>,
         traces: Vec<String>,
+        ticket: Option<Ticket>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
         disarm_unsafe_withdrawals(&mut requests);
-        self.proposer.propose_here(requests, &traces).await.map_err(|error| match error {
+        self.proposer.propose_here(requests, &traces, ticket).await.map_err(|error| match error {
             WriteError::NoLeader | WriteError::Overloaded { .. } | WriteError::StateFull { .. } => {
                 ProposeError::NotLeader { leader: self.leader() }
             }

@@ -43,13 +43,12 @@ impl Driver {
         let table = &self.eligibility.table;
         let (mut policy, mut survey) =
             (Policy::new(Instant::now(), timeouts), Survey::new(pool.clone(), timeouts, table.clone()));
-        let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
+        let mut data = raft.data_metrics();
         let (mut was, mut decided) = (Own::default(), Decisions::default());
         let mut handing_over = FuturesUnordered::new();
         loop {
             // Register for changes before reading the state, so that none is missed.
             let mut changed = pin!(self.eligibility.changed());
-            drop(server.borrow_and_update());
             drop(data.borrow_and_update());
             let until_forgotten = self.eligibility.heard.expire(timeouts.election);
             let (now, own) = (Instant::now(), self.own());
@@ -76,7 +75,6 @@ impl Driver {
                 () = survey.enter_next() => {}
                 Some(()) = handing_over.next() => {}
                 () = &mut changed => {}
-                changed = server.changed() => if changed.is_err() { return },
                 changed = data.changed(), if is_urgent => if changed.is_err() { return },
                 () = Runtime::sleep(timeouts.tick.min(next).min(until_asking).min(until_forgotten)) => {}
             }

@@ -109,7 +109,8 @@ impl Eligibility {
         }
     }
 
-    /// Resolves if the disk, the contact or the heard leader changes after this call. Cancel safe.
+    /// Resolves if raft's role, the disk, the contact or the heard leader changes after this call.
+    /// Cancel safe.
     pub fn changed(&self) -> impl Future<Output = ()> {
         let Self { free_space, stall, heard, contact_changed, .. } = self;
         let (a, b, c, d) = (free_space.changed(), stall.changed(), contact_changed.notified(), heard.changed());

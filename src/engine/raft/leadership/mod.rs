@@ -19,5 +19,5 @@ pub mod eligibility;
 mod policy;
 pub mod successor;
 mod survey;
-mod table;
+pub mod table;
 pub mod timeouts;

@@ -102,8 +102,8 @@ impl Survey {
                 row.record(asked, now, answer.map(|answer| *answer));
             }
             Outcome::Link(link) => {
-                (turn.measured, row.round_trip) = (Some(now), link.map(|(round_trip, _)| round_trip));
-                row.large_lost = if matches!(link, Some((_, false))) { row.large_lost.saturating_add(1) } else { 0 };
+                turn.measured = Some(now);
+                row.measured(link);
             }
         }
     }

@@ -13,6 +13,10 @@ use ringfence_proto::v1::{MemberStatus, PeerLink};
 /// member may have restarted, which breaks the old connection.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
 
+/// A member is distant from this round trip on. For a nearer one, a notice would cost about as
+/// much time as it saves.
+const DISTANT_FROM: Duration = Duration::from_millis(1);
+
 /// One row for each other member, by node id.
 #[derive(Default)]
 pub struct Table {
@@ -29,6 +33,8 @@ pub struct Row {
     pub failure: Option<Failure>,
     /// `None` unless the last small ping was answered.
     pub round_trip: Option<Duration>,
+    /// The round trip without load: the shortest so far, which slowly follows a lasting rise.
+    pub distance: Option<Duration>,
     /// The consecutive large pings that were lost while small ones passed.
     pub large_lost: u32,
 }
@@ -64,6 +70,15 @@ impl Row {
         }
     }
 
+    /// Records a measurement of the link: the round trip, and whether a large message passed.
+    pub fn measured(&mut self, link: Option<(Duration, bool)>) {
+        self.round_trip = link.map(|(round_trip, _)| round_trip);
+        self.large_lost = if matches!(link, Some((_, false))) { self.large_lost.saturating_add(1) } else { 0 };
+        if let Some(round_trip) = self.round_trip {
+            self.distance = Some(self.distance.map_or(round_trip, |known| round_trip.min(known + known / 16)));
+        }
+    }
+
     /// The time for which the member has owed an answer.
     pub fn silence(&self, now: Instant) -> Duration {
         self.unanswered_since.map_or(Duration::ZERO, |since| now - since)
@@ -86,6 +101,11 @@ impl Table {
         self.rows.keys().filter_map(|id| Some((*id, self.answer(*id)?)))
     }
 
+    /// Whether the member is known to be so far away that an early commit pays.
+    pub fn is_distant(&self, id: u64) -> bool {
+        self.rows.get(&id).is_some_and(|row| row.distance >= Some(DISTANT_FROM))
+    }
+
     /// Returns each member's newest status, or why it doesn't answer.
     pub fn statuses(&self) -> BTreeMap<u64, Result<MemberStatus, String>> {
         let failures = self.rows.iter().filter_map(|(id, row)| Some((*id, Err(row.failure.as_ref()?.why.clone()))));
@@ -105,5 +125,23 @@ impl Table {
             Some(PeerLink { to: *to, round_trip_us, drops_large: row.drops_large() })
         };
         self.rows.iter().filter_map(link).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_rise_makes_a_near_member_distant() {
+        let is_distant = |round_trips_us: &[u64]| {
+            let mut row = Row::default();
+            round_trips_us.iter().for_each(|us| row.measured(Some((Duration::from_micros(*us), true))));
+            row.measured(None);
+            Table { rows: [(2, row)].into() }.is_distant(2)
+        };
+        assert!(!is_distant(&[]) && is_distant(&[30_000]));
+        assert!(!is_distant(&[30_000, 200, 9000, 9000]), "load delays pings");
+        assert!(is_distant(&[&[200], &[30_000; 30][..]].concat()));
     }
 }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft_rt::WatchReceiver as _;
 use ringfence_replica::Stopping;
+use tonic::Status;
 
 use super::{participation::Participation, sender_check::Admission};
 use crate::{
@@ -12,6 +15,7 @@ use crate::{
     leadership::eligibility::Eligibility,
     network::{forward::Forwarder, pool::Pool, transfers::Transfers},
     storage::disk::Disk,
+    types::TypeConfig,
 };
 
 pub struct Parts {
@@ -31,5 +35,15 @@ impl Parts {
     /// Returns a client for a member, whose calls wait for [`Administrator::patience`].
     pub fn call<'a>(&'a self, to: u64, address: &'a str) -> Forwarder<'a> {
         Forwarder { pool: &self.pool, to, address, deadline: self.administrator.patience }
+    }
+
+    /// Gives raft a leader's request, unless it contradicts this member's committed entries.
+    pub async fn append_entries(
+        &self,
+        mut request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>, Status> {
+        let committed = self.raft.data_metrics().borrow_watched().local_committed;
+        self.admission.foreign_history.check(&mut request, committed)?;
+        self.raft.append_entries(request).await.map_err(|error| Status::unavailable(error.to_string()))
     }
 }

@@ -15,7 +15,6 @@ use std::{
 };
 
 use futures::{Stream, StreamExt, stream::BoxStream};
-use openraft::raft::AppendEntriesRequest;
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use ringfence_proto::peer as pb;
@@ -23,10 +22,10 @@ use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
-    convert, sockets,
+    sockets,
     traffic::{InFlight, Traffic},
 };
-use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::TypeConfig};
+use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED};
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
@@ -51,28 +50,26 @@ impl Transport {
 /// error.
 pub async fn open<S>(
     transport: Transport,
-    sender: pb::Sender,
+    to: u64,
     requests: S,
     reply_timeout: Duration,
     traffic: &Traffic,
 ) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send + use<S>, Status>
 where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
 {
-    let in_flight = traffic.begin(sender.to);
+    let in_flight = traffic.begin(to);
     // The transport may keep the requests' stream after it has failed.
     let sent = Arc::downgrade(&in_flight);
     let purged = Arc::new(AtomicBool::new(false));
     let requests = until_purged(requests, purged.clone());
-    let messages = requests.fuse().map(move |request| {
-        let message = convert::append_request_to(&request, Some(sender));
+    let messages = requests.fuse().inspect(move |message| {
         if let Some(sent) = sent.upgrade() {
             sent.add(message.encoded_len());
         }
-        message
     });
     #[cfg(madsim)]
-    let messages = in_order("stream", sender.to, messages);
+    let messages = in_order("stream", to, messages);
     let opened = Runtime::timeout(reply_timeout, transport.carry(messages)).await;
     let answers = opened.map_err(|_| Status::deadline_exceeded("opening the replication stream timed out"))??;
     let answers = Answers { answers, in_flight, purged, reply_timeout, deadline_timer: deadline_timer(reply_timeout) };

@@ -21,7 +21,7 @@ use crate::{
     handle::Raft,
     majority::has_majorities,
     runtime::Runtime,
-    types::{StoredMembership, Vote},
+    types::{LogId, StoredMembership, Vote},
 };
 
 /// The leader's state at one moment after a read began.
@@ -29,10 +29,33 @@ pub struct Unconfirmed {
     vote: Vote,
     members: Arc<StoredMembership>,
     /// Covers every write that was acknowledged by then, unless there was a newer leader.
-    index: u64,
-    /// Whether that entry is committed. Otherwise a later leader may replace it by a shorter log,
-    /// and in an idle cluster no reader would ever reach the index.
-    is_committed: bool,
+    index: ReadIndex,
+}
+
+/// The last entry that a read must see.
+#[derive(Clone, Copy)]
+pub enum ReadIndex {
+    Committed(u64),
+    /// The leader hasn't seen this entry commit, but a follower or an earlier leader may have.
+    Uncommitted(LogId),
+}
+
+impl ReadIndex {
+    pub fn index(self) -> u64 {
+        match self {
+            Self::Committed(index) | Self::Uncommitted(LogId { index, .. }) => index,
+        }
+    }
+
+    /// Waits until the index is committed on this member. A later leader may replace the entry by a
+    /// shorter log, which in an idle cluster would never reach the index. That leader's commit
+    /// covers the read too, and is returned instead. `None` if raft stops. Cancel safe.
+    pub async fn committed(self, raft: &Raft) -> Option<u64> {
+        let Self::Uncommitted(entry) = self else { return Some(self.index()) };
+        // Don't ask raft itself here. Each question changes its metrics, so the wait would spin.
+        let metrics = raft.data_metrics().wait_until(|now| now.local_committed >= Some(entry)).await.ok()?;
+        Some(metrics.local_committed?.index.min(entry.index))
+    }
 }
 
 impl Unconfirmed {
@@ -40,22 +63,28 @@ impl Unconfirmed {
     ///
     /// # Errors
     /// If this member doesn't lead.
-    pub async fn take(raft: &Raft) -> Result<Self, ReadIndexError> {
-        let state = raft.with_raft_state(|state| {
+    pub async fn take(raft: &Raft, pool: &Pool) -> Result<Self, ReadIndexError> {
+        let announced = pool.traffic().announced();
+        #[cfg(madsim)]
+        let announced = announced.filter(|_| !ringfence_probes::plant!(ReadMissesAnnounced));
+        let state = raft.with_raft_state(move |state| {
             let vote = *state.vote_ref();
             if state.server_state != ServerState::Leader {
                 return Err(ReadIndexError::NotLeader { leader: vote.committed.then_some(vote.leader_id.node_id) });
             }
-            // A new leader doesn't know how much of its log an earlier leader has committed.
-            let own = state.local_committed().filter(|id| id.leader_id == vote.leader_id);
-            let index = own.or(state.log_ids.last()).map_or(0, |id| id.index);
-            Ok(Self { vote, members: state.membership_state.effective().clone(), index, is_committed: own.is_some() })
+            let index = match (state.local_committed().filter(|id| id.leader_id == vote.leader_id), announced) {
+                (Some(committed), Some(announced)) if announced > *committed => ReadIndex::Uncommitted(announced),
+                (Some(committed), _) => ReadIndex::Committed(committed.index),
+                // A new leader doesn't know how much of its log an earlier leader has committed.
+                (None, _) => state.log_ids.last().map_or(ReadIndex::Committed(0), |last| ReadIndex::Uncommitted(*last)),
+            };
+            Ok(Self { vote, members: state.membership_state.effective().clone(), index })
         });
         state.await.map_err(|_| ReadIndexError::Stopped)?
     }
 
     /// Returns the read index if the vote in a follower's request confirms it.
-    pub fn confirmed_by(&self, follower: u64, vote: &Vote) -> Option<u64> {
+    pub fn confirmed_by(&self, follower: u64, vote: &Vote) -> Option<ReadIndex> {
         let follows = vote.leader_id == self.vote.leader_id;
         let confirming = BTreeSet::from([self.vote.leader_id.node_id, follower]);
         #[cfg(madsim)]
@@ -63,7 +92,7 @@ impl Unconfirmed {
             ringfence_probes::plant!(AnyFollowerConfirms if follows => return Some(self.index));
             (follows || ringfence_probes::plant!(ReadersVoteNotCompared), with_earlier(confirming))
         };
-        (follows && self.is_committed && self.is_majority(&confirming)).then_some(self.index)
+        (follows && self.is_majority(&confirming)).then_some(self.index)
     }
 
     /// Asks the other voters, and returns once a majority confirms. Cancel safe.
@@ -84,24 +113,17 @@ impl Unconfirmed {
         Runtime::timeout(timeout, majority).await.ok().flatten().ok_or(ReadIndexError::NoQuorum)
     }
 
-    /// Returns the read index once a majority confirms it. A new leader also waits for its first
-    /// commit, which covers all commits of earlier leaders. Cancel safe.
+    /// Returns the read index once a majority confirms it, and it is committed. Cancel safe.
     ///
     /// # Errors
     /// If no majority confirms within `timeout`, or this member stops leading.
     pub async fn read_index(self, raft: &Raft, pool: &Pool, timeout: Duration) -> Result<u64, ReadIndexError> {
         self.confirm(pool, timeout).await?;
-        if self.is_committed {
-            return Ok(self.index);
-        }
-        let mut metrics = raft.data_metrics();
-        loop {
-            drop(metrics.borrow_and_update());
-            match Self::take(raft).await? {
-                now if now.vote != self.vote => return Err(ReadIndexError::NoQuorum),
-                now if now.is_committed => return Ok(now.index),
-                _ => metrics.changed().await.map_err(|_| ReadIndexError::Stopped)?,
-            }
+        let mut votes = raft.watch_vote_progress();
+        tokio::select! {
+            biased;
+            index = self.index.committed(raft) => index.ok_or(ReadIndexError::Stopped),
+            _ = votes.wait_until(|vote| *vote > Some(self.vote)) => Err(ReadIndexError::NoQuorum),
         }
     }
 

@@ -3,12 +3,12 @@
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderResponse, VoteResponse,
 };
-use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligibility, Ineligible, Member};
+use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligibility, Ineligible, Member, Placement, Ticket};
 use ringfence_proto::{peer as pb, storage};
 
 use crate::{
     codec::{DecodeError, log_id_from, log_id_to, record_from, record_to, vote_from, vote_to},
-    types::{LogEntry, LogId, TypeConfig},
+    types::{LogEntry, LogId, Payload, TypeConfig},
 };
 
 pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Option<pb::Sender>) -> pb::AppendRequest {
@@ -19,7 +19,20 @@ pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Opt
         records: request.entries.iter().map(record_to).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to),
         confirms_read: false,
+        is_notice: false,
+        placements: request.entries.iter().flat_map(|entry| placements_to(entry, sender.map(|it| it.to))).collect(),
     }
+}
+
+/// Encodes the places of one member's requests in an entry.
+fn placements_to(entry: &LogEntry, member: Option<u64>) -> impl Iterator<Item = pb::Placement> {
+    let all = if let Payload::Normal(proposal) = &entry.payload { &proposal.placements[..] } else { &[] };
+    all.iter().filter(move |placed| Some(placed.ticket.member) == member).filter_map(
+        |Placement { ticket, requests }| {
+            let (start, end) = (requests.start.try_into().ok()?, requests.end.try_into().ok()?);
+            Some(pb::Placement { ticket: ticket.number, index: entry.log_id.index, start, end })
+        },
+    )
 }
 
 /// Decodes an `AppendEntries` request.
@@ -29,10 +42,18 @@ pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Opt
 /// `prev_log_id`.
 pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let previous = message.previous.as_ref().map(log_id_from);
-    let entries = message.records.into_iter().map(record_from).collect::<Result<Vec<LogEntry>, _>>()?;
+    let mut entries = message.records.into_iter().map(record_from).collect::<Result<Vec<LogEntry>, _>>()?;
     let first = previous.map_or(0, |previous| previous.index.saturating_add(1));
     if (first..).zip(&entries).any(|(expected, entry)| entry.log_id.index != expected) {
         return Err(DecodeError::Range("index of an entry, which doesn't follow the previous one,"));
+    }
+    let member = message.sender.map_or(0, |sender| sender.to);
+    for pb::Placement { ticket: number, index, start, end } in message.placements {
+        let entry = index.checked_sub(first).and_then(|place| entries.get_mut(usize::try_from(place).ok()?));
+        if let Some(Payload::Normal(proposal)) = entry.map(|entry| &mut entry.payload) {
+            let requests = start as usize..end as usize;
+            proposal.placements.push(Placement { ticket: Ticket { member, number }, requests });
+        }
     }
     Ok(AppendEntriesRequest {
         vote: vote_from(message.vote.as_ref())?,

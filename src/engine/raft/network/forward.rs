@@ -4,12 +4,13 @@
 use std::{future::Future, time::Duration};
 
 use prost::Message as _;
-use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError};
+use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError, Ticket};
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{peer as pb, storage::DiskRecord, v1};
 use tonic::{Code, Response, Status};
 
 use super::{
+    confirmations::ReadIndex,
     convert,
     pool::{Lane, Pool, surely_not_sent},
     sockets::{CallClient, is_tls_mismatch},
@@ -68,9 +69,11 @@ impl Forwarder<'_> {
         &self,
         requests: &[Request],
         traces: Vec<String>,
+        ticket: Option<Ticket>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ForwardError> {
         let requests = requests.iter().map(codec::request_to).collect();
-        let request = pb::ProposeRequest { sender: self.sender(), requests, traces };
+        let ticket = ticket.map_or(0, |ticket| ticket.number);
+        let request = pb::ProposeRequest { sender: self.sender(), requests, traces, ticket };
         let mut client = self.call_client()?;
         // The requests travel to the leader, and from there to a majority.
         let patient = Forwarder { deadline: self.deadline + transfer_time(2 * request.encoded_len()), ..*self };
@@ -88,13 +91,16 @@ impl Forwarder<'_> {
         }
     }
 
-    pub async fn read_index(&self, vote: Option<Vote>) -> Result<u64, ForwardError> {
+    pub async fn read_index(&self, vote: Option<Vote>) -> Result<ReadIndex, ForwardError> {
         let request = pb::ReadIndexRequest { sender: self.sender(), vote: vote.as_ref().map(codec::vote_to) };
         let mut client = self.call_client()?;
         let answer = self.within(ask!("forward", self.to, client.read_index(request))).await?;
         use pb::read_index_response::Result as Message;
         match answer.result {
-            Some(Message::Index(index)) => Ok(index),
+            Some(Message::Index(index)) => {
+                let uncommitted = answer.uncommitted.as_ref().map(codec::log_id_from);
+                Ok(uncommitted.map_or(ReadIndex::Committed(index), ReadIndex::Uncommitted))
+            }
             Some(Message::NotLeader(not)) => Err(ForwardError::NotLeader { leader: convert::not_leader_from(&not) }),
             Some(Message::NoQuorum(_)) => Err(ForwardError::Unknown("no quorum answered the leader".to_owned())),
             Some(Message::Stopped(_)) => Err(ForwardError::Unreachable("the member is stopping".to_owned())),

@@ -1,4 +1,5 @@
-//! A leader's bytes in flight, by which the policy tells a slow member from a stuck one.
+//! What a leader has sent: the bytes in flight, by which the policy tells a slow member from a
+//! stuck one, and the newest entry that a follower may commit early.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,6 +12,8 @@ use std::{
 
 use parking_lot::Mutex;
 use ringfence_proto::peer::Motive;
+
+use crate::types::LogId;
 
 /// The slowest link on which no transfer is abandoned: 0.5 Mbit/s. A sender can't see bytes arrive
 /// behind a proxy, so deadlines follow from sizes. The kernel ends a dead connection sooner.
@@ -27,6 +30,7 @@ pub struct Traffic {
     streams: Mutex<Vec<(u64, Weak<InFlight>)>>,
     is_muted: AtomicBool,
     motive: Mutex<Option<(u64, Motive)>>,
+    announced: Mutex<Option<LogId>>,
 }
 
 /// The bytes on their way to one member.
@@ -56,6 +60,17 @@ impl Traffic {
             sending.snapshot_bytes += stream.snapshot_bytes.load(Ordering::Relaxed);
         }
         all
+    }
+
+    /// Records that a follower is about to get a notice of this entry.
+    pub fn announce(&self, entry: LogId) {
+        let mut announced = self.announced.lock();
+        *announced = announced.max(Some(entry));
+    }
+
+    /// The newest entry of any notice, perhaps from an earlier term.
+    pub fn announced(&self) -> Option<LogId> {
+        *self.announced.lock()
     }
 
     /// Stops or resumes heartbeats and new replication streams. Open streams go on.

@@ -9,8 +9,8 @@ use openraft::{
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{
-    Admin, AdminDone, AdminError, Consensus, ForwardError, Leadership, Member, Membership, NodeStatus, ProposeError,
-    Proposed, ReadIndexError,
+    Admin, AdminDone, AdminError, Consensus, ForwardError, Leadership, Member, Membership, NodeStatus, Placement,
+    ProposeError, Proposed, ReadIndexError,
 };
 use ringfence_core::{Entry, Refusal, Reply, Request};
 use ringfence_proto::{
@@ -30,7 +30,7 @@ use crate::{
 
 #[ringfence_async_impl::async_impl]
 impl Consensus for Node {
-    async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
+    async fn propose_placed(&self, entry: Entry, placements: Vec<Placement>) -> Result<Proposed, ProposeError> {
         if self.parts.stopping.is_stopping() || self.failure.message().is_some() {
             return Err(ProposeError::Stopped);
         }
@@ -46,6 +46,7 @@ impl Consensus for Node {
             tracing::error!(%error, "an entry can't be read back");
             ProposeError::Stopped
         })?;
+        let proposal = Proposal { placements, ..proposal };
         match self.by_quorum(proposal.bytes.len(), self.parts.raft.client_write(proposal)).await {
             Some(Ok(ClientWriteResponse { log_id, data: replies, .. })) => {
                 Ok(Proposed { index: log_id.index, term: log_id.leader_id.term, replies })
@@ -63,7 +64,7 @@ impl Consensus for Node {
             #[cfg(madsim)]
             ringfence_probes::plant!(OldAnswerConfirms => return administrator.openrafts_read_index().await);
             let Administrator { raft, pool, patience, .. } = administrator;
-            Unconfirmed::take(raft).await?.read_index(raft, pool, *patience).await
+            Unconfirmed::take(raft, pool).await?.read_index(raft, pool, *patience).await
         };
         #[cfg(madsim)]
         let began = tokio::time::Instant::now();
@@ -81,13 +82,34 @@ impl Consensus for Node {
         deadline: Duration,
     ) -> Result<Vec<Result<Reply, Refusal>>, ForwardError> {
         let address = self.address(to)?;
-        self.forwarder(to, &address, deadline).propose(&requests, traces).await
+        let leader = self.forwarder(to, &address, deadline);
+        if !self.parts.eligibility.table.lock().is_distant(to) || !self.comparison.is_trusted() {
+            return leader.propose(&requests, traces, None).await;
+        }
+        let issued = self.tickets.issue(self.parts.settings.id);
+        let forwarded = leader.propose(&requests, traces, Some(issued.ticket));
+        tokio::select! {
+            biased;
+            Some(replies) = issued.replies() => {
+                #[cfg(madsim)]
+                ringfence_probes::hit(ringfence_probes::marks::ANSWERED_BY_FOLLOWER);
+                Ok(replies)
+            }
+            answer = forwarded => answer,
+        }
     }
 
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError> {
         let address = self.address(to)?;
         let vote = self.parts.disk.log.vote().filter(|_| !self.is_apart());
         let index = self.forwarder(to, &address, deadline).read_index(vote).await?;
+        let index = tokio::select! {
+            biased;
+            committed = Runtime::timeout(deadline, index.committed(&self.parts.raft)) => committed.ok().flatten(),
+            // The reader finds out by itself that this member applies nothing.
+            () = self.held_up() => Some(index.index()),
+        };
+        let index = index.ok_or_else(|| ForwardError::Unknown("the read index isn't committed".to_owned()))?;
         let differs = || ForwardError::Unreachable("this member's state may differ".to_owned());
         self.comparison.allows_read(index).await.then_some(index).ok_or_else(differs)
     }
@@ -113,20 +135,7 @@ impl Consensus for Node {
     }
 
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
-        let mut metrics = self.parts.raft.server_metrics();
-        loop {
-            // Mark the metrics as seen before comparing the leadership with `seen`. A change right
-            // after the comparison then still ends the wait.
-            drop(metrics.borrow_and_update());
-            let another = || Some(self.leadership()).filter(|now| now != seen);
-            tokio::select! {
-                biased;
-                now = self.parts.eligibility.until(another) => return now,
-                changed = metrics.changed() => if changed.is_err() {
-                    std::future::pending::<()>().await;
-                },
-            }
-        }
+        self.parts.eligibility.until(|| Some(self.leadership()).filter(|now| now != seen)).await
     }
 
     fn is_apart(&self) -> bool {

@@ -32,7 +32,7 @@ use crate::{
         disk_records::DiskRecords,
         free_space::FreeSpace,
         stall::LogPosition,
-        state_machine::StateMachine,
+        state_machine::{StateMachine, tickets::Tickets},
     },
     types::{Addresses, TypeConfig},
 };
@@ -47,6 +47,7 @@ pub struct Node {
     parts: Arc<Parts>,
     comparison: Arc<Comparison>,
     meeting: Arc<Meeting>,
+    tickets: Tickets,
     failure: Arc<Failure>,
     /// `None` once the node has stopped. The task that stops it holds this lock until it is done.
     open: Arc<tokio::sync::Mutex<Option<Open>>>,
@@ -80,17 +81,18 @@ impl Node {
         // A restored member may be its cluster's only voter, and must look for a second cluster
         // before it elects itself.
         config.enable_elect = participation.origin().is_none();
-        let (snapshots, transfers, alarms) = (disk.snapshots.clone(), Default::default(), Default::default());
-        let network = Network { pool, snapshots, transfers, participation, disks, reply_timeout: patience, alarms };
+        let (snapshots, (transfers, alarms, notices)) = (disk.snapshots.clone(), Default::default());
+        let network =
+            Network { pool, snapshots, transfers, participation, disks, reply_timeout: patience, alarms, notices };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
-        let checkpoints = machine.checkpoints.clone();
+        let (checkpoints, tickets) = (machine.checkpoints.clone(), machine.tickets.clone());
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
         let raft = raft.map_err(raft_error)?;
         // Wait for openraft's first answer. Until then, its metrics claim term 0 and an empty log.
         raft.with_raft_state(|_| ()).await.map_err(raft_error)?;
 
         let parts = Arc::new(assemble(settings, disk, raft, network));
-        let Parts { raft, pool, eligibility, stopping, disk, .. } = &*parts;
+        let Parts { pool, eligibility, stopping, disk, .. } = &*parts;
         reclaim::start(&parts, replica.clone());
         let comparison = Arc::new(Comparison::new(parts.clone(), replica, checkpoints));
         let meeting = Arc::new(Meeting::new(parts.clone()));
@@ -102,8 +104,8 @@ impl Node {
             dead_leader: Arc::new(DeadLeaderDetector::new(pool.clone(), eligibility.clone(), stopping.clone())),
         };
         let open = Arc::new(Some(Open { serving: Some(Serving::start(listener, service)), _lock: lock }).into());
-        watch_for_failure(raft, failure.clone(), disk.free_space.clone());
-        let node = Self { parts, comparison, meeting, failure, open };
+        watch_raft(eligibility.clone(), failure.clone(), disk.free_space.clone());
+        let node = Self { parts, comparison, meeting, tickets, failure, open };
         node.start_maintenance();
         Ok(node)
     }
@@ -252,11 +254,12 @@ impl Node {
 }
 
 fn assemble(settings: NodeSettings, disk: Disk, raft: Raft, network: Network) -> Parts {
-    let Network { pool, transfers, participation, disks, reply_timeout: patience, alarms, .. } = network;
+    let Network { pool, transfers, participation, disks, reply_timeout: patience, alarms, notices, .. } = network;
     let (stopping, timeout) = (Stopping::new(), settings.quorum_timeout);
     let administrator =
         Administrator { raft: raft.clone(), pool: pool.clone(), timeout, patience, stopping: stopping.clone() };
     let eligibility = Arc::new(Eligibility::new(raft.clone(), disk.free_space.clone(), disk.stall.clone()));
+    notices.begin(&eligibility);
     let admission = Admission {
         foreign_history: ForeignHistory::default(),
         cluster: settings.cluster,
@@ -283,14 +286,28 @@ fn raft_error(error: impl ToString) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-/// Marks the node as failed when openraft stops with an error. Storage errors can surface in
-/// openraft as well as in the log store.
-fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: Arc<FreeSpace>) {
-    // Wait on `server_metrics`, which changes only with the membership or the leader; `metrics`
-    // changes with every entry. Both channels close when openraft stops.
-    let (metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
+/// Announces each change of raft's role, and marks the node as failed when openraft stops with an
+/// error. Storage errors can surface in openraft as well as in the log store.
+///
+/// No other task waits for long on openraft's server metrics, because on a follower they change
+/// with every message from the leader.
+fn watch_raft(eligibility: Arc<Eligibility>, failure: Arc<Failure>, free_space: Arc<FreeSpace>) {
+    let (metrics, mut server_metrics) = (eligibility.raft.metrics(), eligibility.raft.server_metrics());
     Runtime::spawn(async move {
-        while server_metrics.changed().await.is_ok() {}
+        let mut known = None;
+        loop {
+            let role = {
+                let now = server_metrics.borrow_and_update();
+                Some((now.vote, now.state, now.current_leader, *now.membership_config.log_id()))
+            };
+            if std::mem::replace(&mut known, role) != role {
+                eligibility.announce();
+            }
+            // The channel closes when openraft stops.
+            if server_metrics.changed().await.is_err() {
+                break;
+            }
+        }
         let ended = metrics.borrow_watched().running_state.clone();
         match ended {
             Ok(()) | Err(Fatal::<TypeConfig>::Stopped) => {}

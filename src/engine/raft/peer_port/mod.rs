@@ -1,5 +1,6 @@
 //! The port on which this member answers the others.
 
+pub mod early_commit;
 pub mod listen;
 pub mod service;
 #[cfg_attr(madsim, path = "simulated.rs")]

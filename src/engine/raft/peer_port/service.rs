@@ -3,18 +3,22 @@
 use std::{io, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft_rt::WatchReceiver;
 use parking_lot::Mutex;
-use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
+use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
 use ringfence_proto::{peer as pb, storage};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::early_commit::EarlyCommit;
 use crate::{
     codec::{self, DecodeError},
     leadership::dead_leader::DeadLeaderDetector,
     membership::{comparison::Comparison, parts::Parts, restored::meeting::Meeting},
-    network::{confirmations::Unconfirmed, convert},
+    network::{
+        confirmations::{ReadIndex, Unconfirmed},
+        convert,
+    },
     runtime::bulky::Bulky,
     storage::snapshots::{Snapshot, Snapshots, Unfinished},
     types::{TypeConfig, Vote},
@@ -34,17 +38,8 @@ pub struct PeerService {
 pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
 
 impl PeerService {
-    async fn append_entries(
-        &self,
-        mut request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendResult<TypeConfig>, Status> {
-        let committed = self.parts.raft.data_metrics().borrow_watched().local_committed;
-        self.parts.admission.foreign_history.check(&mut request, committed)?;
-        self.parts.raft.append_entries(request).await.map_err(unavailable)
-    }
-
     /// Returns a read index if this leader and the request's sender are a majority.
-    async fn index_confirmed_by(&self, request: &pb::ReadIndexRequest) -> Option<u64> {
+    async fn index_confirmed_by(&self, request: &pb::ReadIndexRequest) -> Option<ReadIndex> {
         let (sender, vote) = (request.sender?, codec::vote_from(request.vote.as_ref()).ok()?);
         // A replaced disk doesn't know the votes that its member has granted since.
         let has_other_disk =
@@ -52,8 +47,9 @@ impl PeerService {
         if has_other_disk || self.parts.admission.may_be_foreign(&sender) {
             return None;
         }
-        let index = Unconfirmed::take(&self.parts.raft).await.ok()?.confirmed_by(sender.node, &vote)?;
-        self.comparison.allows_read(index).await.then_some(index)
+        let index =
+            Unconfirmed::take(&self.parts.raft, &self.parts.pool).await.ok()?.confirmed_by(sender.node, &vote)?;
+        self.comparison.allows_read(index.index()).await.then_some(index)
     }
 
     /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. To find
@@ -70,7 +66,7 @@ impl PeerService {
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let last = snapshot.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
-        if self.append_entries(heartbeat).await?.is_ok() {
+        if self.parts.append_entries(heartbeat).await?.is_ok() {
             return Ok(vote);
         }
         Ok(self.parts.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
@@ -111,6 +107,8 @@ impl PeerService {
         let refused: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal = refused.clone();
         let mut breaking = StreamEndGuard { leader: None, dead_leader: self.dead_leader.clone() };
+        let early = EarlyCommit::default();
+        let notices = early.clone();
         let convert = move |message: pb::AppendRequest| {
             let Parts { admission, participation, eligibility, disk, .. } = &*parts;
             admission.check(message.sender.as_ref())?;
@@ -119,13 +117,26 @@ impl PeerService {
             breaking.is_of(leader);
             leader.inspect(|leader| eligibility.heard.note(*leader));
             expect_space(!disk.free_space.is_full() || message.records.is_empty())?;
+            let is_notice = message.is_notice;
             let mut request = convert::append_request_from(message).map_err(invalid)?;
             let committed = metrics.borrow_watched().local_committed;
             admission.foreign_history.check(&mut request, committed)?;
+            if is_notice {
+                notices.note(&request);
+                #[cfg(madsim)]
+                if let Some(entry) = request.prev_log_id.filter(|_| ringfence_probes::plant!(FollowerCommitsUnsynced)) {
+                    notices.synced(&parts, entry);
+                }
+            }
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self.parts.raft.stream_append(requests);
+        let parts = self.parts.clone();
+        let answers = self.parts.raft.stream_append(requests).inspect(move |answer| {
+            if let Ok(Ok(Some(acknowledged))) = answer {
+                early.synced(&parts, *acknowledged);
+            }
+        });
         let answers = answers.map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
         let last_word = futures::stream::once(async move { refused.lock().take() });
         let answers = answers.chain(last_word.filter_map(|refused| async move { refused.map(Err) }));
@@ -158,7 +169,7 @@ impl pb::peer_server::Peer for PeerService {
         expect_space(!self.parts.disk.free_space.is_full() || message.records.is_empty())?;
         let request = convert::append_request_from(message).map_err(invalid)?;
         let last = convert::last_of(&request);
-        Ok(Response::new(match self.append_entries(request).await? {
+        Ok(Response::new(match self.parts.append_entries(request).await? {
             Ok(reached) if reached == last => convert::accepted(),
             answer => convert::stream_response_to(&answer),
         }))
@@ -247,7 +258,9 @@ impl pb::peer_server::Peer for PeerService {
         let requests = message.requests.into_iter().map(codec::request_from).collect::<Result<_, _>>();
         let requests = requests.map_err(invalid)?;
         use pb::propose_response::Result as Message;
-        let result = match self.forwards.propose(requests, message.traces).await {
+        let number = message.ticket;
+        let ticket = message.sender.filter(|_| number != 0).map(|sender| Ticket { member: sender.node, number });
+        let result = match self.forwards.propose(requests, message.traces, ticket).await {
             Ok(replies) => {
                 Message::Replies(pb::ProposeReplies { results: replies.iter().map(codec::result_to).collect() })
             }
@@ -266,7 +279,12 @@ impl pb::peer_server::Peer for PeerService {
         self.parts.admission.check(request.sender.as_ref())?;
         use pb::read_index_response::Result as Message;
         if let Some(index) = self.index_confirmed_by(&request).await {
-            return Ok(Response::new(pb::ReadIndexResponse { result: Some(Message::Index(index)) }));
+            let uncommitted =
+                if let ReadIndex::Uncommitted(entry) = &index { Some(codec::log_id_to(entry)) } else { None };
+            return Ok(Response::new(pb::ReadIndexResponse {
+                result: Some(Message::Index(index.index())),
+                uncommitted,
+            }));
         }
         let result = match self.forwards.read_index().await {
             Ok(index) => Message::Index(index),
@@ -274,7 +292,7 @@ impl pb::peer_server::Peer for PeerService {
             Err(ReadIndexError::NoQuorum) => Message::NoQuorum(storage::Blank {}),
             Err(ReadIndexError::Stopped) => Message::Stopped(storage::Blank {}),
         };
-        Ok(Response::new(pb::ReadIndexResponse { result: Some(result) }))
+        Ok(Response::new(pb::ReadIndexResponse { result: Some(result), uncommitted: None }))
     }
 
     async fn admin(&self, request: Request<pb::AdminRequest>) -> Result<Response<pb::AdminResponse>, Status> {

@@ -24,7 +24,11 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
-use super::{heartbeats::Heartbeats, search::Search};
+use super::{
+    heartbeats::Heartbeats,
+    notices::{Notices, Unanswered},
+    search::Search,
+};
 use crate::network::{
     append, ask, convert,
     forward::Forwarder,
@@ -76,6 +80,7 @@ pub struct Network {
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
+    pub notices: Notices,
 }
 
 /// openraft's client for one member.
@@ -148,6 +153,22 @@ impl Link {
                 self.report_reversion();
             }
             _ => {}
+        }
+    }
+
+    /// Decodes an answer on the replication stream. Returns `None` if it answers a notice, of which
+    /// openraft knows nothing.
+    fn read(
+        &self,
+        reply: Result<pb::AppendResponse, Status>,
+        unanswered: &Unanswered,
+    ) -> Result<Option<AppendResult<TypeConfig>>, RpcError> {
+        let answer = convert::stream_response_from(&reply.map_err(rpc_error)?).map_err(network_error)?;
+        self.note_answer(&answer);
+        match (unanswered.settle(), answer) {
+            (false, answer) => Ok(Some(answer)),
+            (true, Ok(_)) => Ok(None),
+            (true, Err(_)) => Err(rpc_error(Status::aborted("the member refuses a notice"))),
         }
     }
 
@@ -232,6 +253,12 @@ impl Link {
     async fn probe(&mut self, probe: &AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
         let Network { pool, reply_timeout, .. } = &self.network;
         let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
+        #[cfg(madsim)]
+        if let Some([stores, commits]) = self.network.notices.commit_by_mistake(probe, self.target)
+            && matches!(follower.append(&stores).await, Ok(Ok(_)))
+        {
+            drop(follower.append(&commits).await);
+        }
         let answer = self.search.probe(&follower, probe, *self.acknowledged.get_mut() > 0).await;
         answer.inspect(|answer| self.note_answer(answer)).map_err(rpc_error)
     }
@@ -362,13 +389,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
             }
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
             let link: &'s Self = self;
-            let Network { pool, reply_timeout, .. } = &link.network;
-            let opened = append::open(transport, pool.sender(link.target), input, *reply_timeout, pool.traffic()).await;
-            let replies = link.record_attempt(opened)?.map(move |reply| {
-                let answer = convert::stream_response_from(&reply.map_err(rpc_error)?).map_err(network_error)?;
-                link.note_answer(&answer);
-                Ok(answer)
-            });
+            let Network { pool, reply_timeout, notices, .. } = &link.network;
+            let unanswered = Unanswered::default();
+            let messages = notices.among(input, (pool.clone(), link.target), unanswered.clone());
+            let opened = append::open(transport, link.target, messages, *reply_timeout, pool.traffic()).await;
+            let replies = link.record_attempt(opened)?;
+            let replies =
+                replies.filter_map(move |reply| std::future::ready(link.read(reply, &unanswered).transpose()));
             Ok(replies.boxed())
         })
     }

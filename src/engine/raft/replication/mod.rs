@@ -2,4 +2,5 @@
 
 pub mod client;
 mod heartbeats;
+pub mod notices;
 pub mod search;

@@ -65,7 +65,7 @@ impl Search {
 }
 
 impl Forwarder<'_> {
-    async fn append(&self, request: &Request) -> Answer {
+    pub(super) async fn append(&self, request: &Request) -> Answer {
         let message = convert::append_request_to(request, Some(self.pool.sender(self.to)));
         let bytes = message.encoded_len();
         let in_flight = self.pool.traffic().begin(self.to);

@@ -164,12 +164,12 @@ fn peer_messages() -> Vec<Bytes> {
     let vote = Some(pb::Vote { term: 3, node: 2, committed: false });
     let id = |index| Some(codec::log_id_to(&place(index)));
     let append = peer::AppendRequest {
-        confirms_read: false,
         sender,
         vote,
         previous: id(1),
         records: entries().iter().map(codec::record_to).collect(),
         committed: id(0),
+        ..Default::default()
     };
     let asked =
         peer::VoteRequest { sender, vote, last: id(1), leadership_transfer: true, pre: true, disks: Vec::new() };
@@ -238,8 +238,11 @@ fn unknown_entries_and_commands_are_refused() {
 /// Encodes a forwarded proposal and its answer.
 pub fn proposal_messages(requests: &[Request], results: &[Result<Reply, Refusal>]) -> [Bytes; 2] {
     let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, ..peer::Sender::default() });
-    let propose =
-        peer::ProposeRequest { sender, requests: requests.iter().map(codec::request_to).collect(), traces: Vec::new() };
+    let propose = peer::ProposeRequest {
+        sender,
+        requests: requests.iter().map(codec::request_to).collect(),
+        ..Default::default()
+    };
     let replies = peer::ProposeReplies { results: results.iter().map(codec::result_to).collect() };
     let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
     [propose.encode_to_vec().into(), proposed.encode_to_vec().into()]

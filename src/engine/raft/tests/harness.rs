@@ -53,6 +53,7 @@ impl Forwards for FakeService {
         &self,
         requests: Vec<Request>,
         _: Vec<String>,
+        _: Option<ringfence_consensus::Ticket>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
         let node = self.node().ok_or(ProposeError::Stopped)?;
         let proposed = node.propose(Entry { clock_ms: 0, wall_ms: 0, requests }).await?;
@@ -341,6 +342,7 @@ pub async fn network(pause: Duration) -> Network {
         pool: Pool::new(CLUSTER, 1, pause, Default::default()),
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
+        notices: Default::default(),
         participation,
         reply_timeout: PATIENCE,
     }

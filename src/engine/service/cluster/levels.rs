@@ -110,7 +110,7 @@ async fn raise(
             );
         }
         // If this fails, the next poll tries again.
-        if let Err(error) = proposer.propose_here(requests, &[]).await {
+        if let Err(error) = proposer.propose_here(requests, &[], None).await {
             tracing::debug!(?error, "the feature level could not be raised now");
         }
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use ringfence_consensus::{ForwardError, ProposeError};
+use ringfence_consensus::{ForwardError, Placement, ProposeError};
 use ringfence_core::Entry;
 use ringfence_metrics::{ENTRY_COMMIT, ENTRY_REQUESTS};
 use tokio::time::Instant;
@@ -82,11 +82,13 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
                 return Fate::Done(admitted.replies(Vec::new()));
             }
             ENTRY_REQUESTS.add(requests.len() as u64);
+            // If the quota refused a request, only the leader has all replies.
+            let placements = if requests.len() == count { place(&batch.lock()) } else { Vec::new() };
             let begun = Instant::now();
             let entry = Entry { clock_ms: clock.now_ms(), wall_ms: wall_ms(), requests };
             #[cfg(madsim)]
             inner.replica.foresee(&entry);
-            match node.propose(entry).await {
+            match node.propose_placed(entry, placements).await {
                 Ok(proposed) => {
                     let time = begun.elapsed();
                     ENTRY_COMMIT.took(time);
@@ -136,6 +138,17 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
         Fate::Done(replies) if replies.len() != count => Fate::Unknown,
         fate => fate,
     }
+}
+
+/// Returns where the groups with tickets are in an entry that holds the whole batch.
+fn place(batch: &[Group]) -> Vec<Placement> {
+    let mut end = 0;
+    let placed = batch.iter().filter_map(|group| {
+        let start = end;
+        end += group.requests.len();
+        Some(Placement { ticket: group.ticket?, requests: start..end })
+    });
+    placed.collect()
 }
 
 /// Records a batch's queue and commit times in its traces, and logs slow writes.

@@ -21,7 +21,7 @@ pub(super) async fn shorten(inner: &Arc<Inner>) {
         let rules = inner.replica.rules().rules;
         let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
         let compaction = Request { by, ..Command::Compact { revision }.into() };
-        let compacted = submit(inner, vec![compaction], Origin::Members, Vec::new()).await;
+        let compacted = submit(inner, vec![compaction], Origin::Members, Vec::new(), None).await;
         match compacted.as_ref().map(|replies| replies.first()) {
             Ok(Some(Ok(_))) => {}
             // An operator may have compacted further meanwhile.

@@ -8,7 +8,7 @@
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use ringfence_consensus::{Consensus, Leadership};
+use ringfence_consensus::{Consensus, Leadership, Ticket};
 use ringfence_core::Request;
 use ringfence_metrics::WRITE_QUEUE;
 use tokio::time::{Instant, sleep_until};
@@ -37,6 +37,7 @@ pub(super) async fn submit(
     requests: Vec<Request>,
     origin: Origin,
     spans: Vec<TraceSpan>,
+    ticket: Option<Ticket>,
 ) -> Result<Replies, WriteError> {
     if inner.stopping.is_stopping() {
         return Err(WriteError::Stopping);
@@ -49,7 +50,7 @@ pub(super) async fn submit(
     }
     let kind = Kind::of(&requests, &inner.replica);
     let (answer, receiver) = tokio::sync::oneshot::channel();
-    let group = Group { spans, ..Group::new(requests, origin, PATIENCE, answer) };
+    let group = Group { spans, ticket, ..Group::new(requests, origin, PATIENCE, answer) };
     for refused in inner.lanes.of(kind).push(group) {
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use ringfence_consensus::Ticket;
 use ringfence_core::{Command, Compare, Op, Refusal, Reply, Request, Span, Target, Txn, access::AccessChange};
 use tokio::{sync::oneshot, time::Instant};
 
@@ -84,6 +85,8 @@ pub struct Group {
     pub interest: Interest,
     /// One span for each trace that the group belongs to.
     pub spans: Vec<TraceSpan>,
+    /// Set if a follower has forwarded the group, and asks for its place in the entry.
+    pub ticket: Option<Ticket>,
     pub answer: oneshot::Sender<Result<Replies, WriteError>>,
 }
 
@@ -104,6 +107,7 @@ impl Group {
             deadline: Instant::now() + patience,
             interest: Interest::current(),
             spans: Vec::new(),
+            ticket: None,
             answer,
         }
     }

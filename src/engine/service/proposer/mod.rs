@@ -35,7 +35,7 @@ pub(crate) mod withdrawals;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
-use ringfence_consensus::Consensus;
+use ringfence_consensus::{Consensus, Ticket};
 use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
@@ -130,13 +130,13 @@ impl Proposer {
         self.inner.consensus.clone()
     }
 
-    /// Proposes these requests in order in one entry, and waits until the leader has applied them.
-    /// Returns one reply for each request.
+    /// Proposes these requests in order in one entry, and waits until the leader or this member has
+    /// applied them. Returns one reply for each request.
     ///
     /// The call waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum.
     /// Dropping the future cancels the requests, unless they have been sent.
     pub async fn propose(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
-        submit(&self.inner, requests, Origin::ANONYMOUS, Vec::new()).await
+        submit(&self.inner, requests, Origin::ANONYMOUS, Vec::new(), None).await
     }
 
     /// Proposes one request through [`Proposer::propose`], and returns its reply.
@@ -154,14 +154,19 @@ impl Proposer {
         requests: Vec<Request>,
     ) -> Result<Replies, WriteError> {
         self.opened().await?;
-        submit(&self.inner, requests, Origin::Principal(user.to_owned()), spans(trace)).await
+        submit(&self.inner, requests, Origin::Principal(user.to_owned()), spans(trace), None).await
     }
 
     /// Proposes requests like [`Proposer::propose`], but fails instead of forwarding them if this
     /// node isn't the leader. Records spans in the `traces` that a follower has forwarded.
-    pub(crate) async fn propose_here(&self, requests: Vec<Request>, traces: &[String]) -> Result<Replies, WriteError> {
+    pub(crate) async fn propose_here(
+        &self,
+        requests: Vec<Request>,
+        traces: &[String],
+        ticket: Option<Ticket>,
+    ) -> Result<Replies, WriteError> {
         let spans = spans(traces.iter().filter_map(|trace| Trace::of_header(trace)));
-        submit(&self.inner, requests, Origin::Members, spans).await
+        submit(&self.inner, requests, Origin::Members, spans, ticket).await
     }
 
     /// Renews these sessions, in a batch with other renewals. `rules` is the revision of the access

@@ -145,7 +145,7 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
         .collect();
     // A caller whose sessions aren't all in `ttls` gets `failure`.
     let (mut ttls, mut failure) = (HashMap::with_capacity(ids.len()), Err(WriteError::Unknown));
-    match submit(inner, requests, Origin::ANONYMOUS, Vec::new()).await {
+    match submit(inner, requests, Origin::ANONYMOUS, Vec::new(), None).await {
         Ok(replies) => {
             for (ids, reply) in ids.chunks(IDS_PER_REQUEST_MAX).zip(replies) {
                 match reply {

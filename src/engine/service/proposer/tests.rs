@@ -183,10 +183,22 @@ async fn a_follower_forwards_and_a_leader_does_not() {
     cluster.fake.forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
     assert_eq!(cluster.propose(put("a")).await, Err(WriteError::Unknown));
     // A forwarded write isn't forwarded again.
-    assert_eq!(cluster.proposer.propose_here(vec![put("a").into()], &[]).await, Err(WriteError::NoLeader));
+    assert_eq!(cluster.proposer.propose_here(vec![put("a").into()], &[], None).await, Err(WriteError::NoLeader));
     cluster.fake.lead(ME);
-    assert_eq!(revision(&cluster.proposer.propose_here(vec![put("a").into()], &[]).await.unwrap()[0]), 2);
+    assert_eq!(revision(&cluster.proposer.propose_here(vec![put("a").into()], &[], None).await.unwrap()[0]), 2);
     assert_eq!(cluster.fake.forwarded.lock().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_placement_names_the_forwarded_requests_in_a_shared_entry() {
+    let cluster = fake_cluster(ME, PLENTY);
+    let ticket = ringfence_consensus::Ticket { member: 2, number: 7 };
+    let (first, second) = tokio::join!(
+        cluster.proposer.propose_here(vec![put("a").into()], &[], None),
+        cluster.proposer.propose_here(vec![put("b").into(), put("c").into()], &[], Some(ticket)),
+    );
+    assert_eq!((first.unwrap().len(), second.unwrap().len(), cluster.fake.batches()), (1, 2, vec![3]));
+    assert_eq!(*cluster.fake.placements.lock(), [ringfence_consensus::Placement { ticket, requests: 1..3 }]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -114,6 +114,11 @@ impl Comparison {
             // while it enters quarantine.
             let _ = Runtime::spawn(self.clone().compare_at(index)).await;
         }
+        self.is_trusted()
+    }
+
+    /// Whether this member has compared its state, and found no difference.
+    pub fn is_trusted(&self) -> bool {
         self.has_compared.load(Ordering::Acquire) && !self.differs()
     }
 
@@ -144,13 +149,13 @@ impl Comparison {
     /// another member has applied. A leader that a majority still confirms must have every
     /// committed entry, so a true result means that the two members' histories have diverged.
     async fn leads_without(&self, index: u64) -> bool {
-        let raft = &self.parts.raft;
+        let Parts { raft, pool, .. } = &*self.parts;
         let leads = leading_term(raft).is_some();
         let last = raft.data_metrics().borrow_watched().last_log;
         if !leads || last.is_some_and(|last| last.index >= index) {
             return false;
         }
-        let confirmed = async { Unconfirmed::take(raft).await?.confirm(&self.parts.pool, ANSWER_TIMEOUT).await };
+        let confirmed = async { Unconfirmed::take(raft, pool).await?.confirm(pool, ANSWER_TIMEOUT).await };
         if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(()))) {
             return false;
         }

@@ -89,7 +89,7 @@ async fn taken(listener: &TcpListener) -> Called {
 fn echo_reply(ask: &pb::LinkAsk) -> pb::LinkReply {
     let Some(pb::link_ask::Ask::ReadIndex(request)) = &ask.ask else { panic!("{ask:?}") };
     let index = pb::read_index_response::Result::Index(request.sender.unwrap().node);
-    let answer = pb::ReadIndexResponse { result: Some(index) };
+    let answer = pb::ReadIndexResponse { result: Some(index), uncommitted: None };
     pb::LinkReply { call: ask.call, reply: Some(pb::link_reply::Reply::ReadIndex(answer)) }
 }
 

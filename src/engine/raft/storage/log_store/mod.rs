@@ -409,6 +409,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             index.last = Some(entry.log_id);
             index.cache.push(entry);
         }
+        #[cfg(madsim)]
+        if let Some(last) = index.last.filter(|last| index.vote.is_some_and(|vote| vote.leader_id == last.leader_id)) {
+            ringfence_probes::hooks::appended(last.index);
+        }
         let committed = index.take_committed();
         drop(index);
         let bytes = records.iter().map(|(_, record)| record.len() as u64).sum();

@@ -15,7 +15,7 @@ use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_replica::{Replica, blocking};
 use tokio::time::Instant;
 
-use self::checkpoints::Checkpoints;
+use self::{checkpoints::Checkpoints, tickets::Tickets};
 use super::{
     disk::Disk,
     snapshots::{Snapshot, SnapshotFile},
@@ -28,6 +28,7 @@ use crate::{
 pub mod checkpoints;
 #[cfg(madsim)]
 mod mistakes;
+pub mod tickets;
 
 /// After applying entries for this long, the state machine lets other tasks run, so that heartbeats
 /// and votes don't wait behind a backlog.
@@ -38,6 +39,7 @@ pub struct StateMachine {
     replica: Arc<Replica>,
     disk: Disk,
     pub checkpoints: Checkpoints,
+    pub tickets: Tickets,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     /// The newest feature level that this node understands.
@@ -54,6 +56,7 @@ impl StateMachine {
             replica,
             disk: disk.clone(),
             checkpoints: Checkpoints::default(),
+            tickets: Tickets::default(),
             last_applied: None,
             membership: StoredMembership::default(),
             level,
@@ -123,6 +126,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let index = entry.log_id.index;
+            let mut placements = Vec::new();
             let outcome = match entry.payload {
                 Payload::Normal(proposal) => {
                     let begun = Instant::now();
@@ -131,6 +135,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     self.busy += time;
                     ringfence_metrics::APPLY.took(time);
                     ringfence_metrics::APPLIED.add(index, time);
+                    placements = proposal.placements;
                     outcome
                 }
                 Payload::Blank => self.replica.apply(index, None),
@@ -147,6 +152,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.enter_level(level).await?;
             }
             self.store_instance(self.replica.instance()).await?;
+            self.tickets.answer(&placements, &outcome.replies);
             if let Some(responder) = responder {
                 responder.send(outcome.replies);
             }

@@ -113,7 +113,9 @@ async fn forwarded_requests_each_get_their_own_state_full_refusal() {
     let (cluster, _) = full().await;
     let forwarded =
         vec![put("new", VALUE_BYTES), txn([delete("0")]).into(), put("new", VALUE_BYTES), put("newer", 1 << 15)];
-    let replies = cluster.proposer.propose_here(forwarded, &[]).await.unwrap();
+    let ticket = Some(ringfence_consensus::Ticket { member: 2, number: 7 });
+    let replies = cluster.proposer.propose_here(forwarded, &[], ticket).await.unwrap();
+    assert_eq!(*cluster.fake.placements.lock(), [], "the follower's state has no reply to a refused request");
     assert_eq!(replies.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true, true, false]);
     assert!(replies[0].as_ref().unwrap_err().to_string().starts_with("the state's memory is "), "{replies:?}");
     for (origin, told) in [(Origin::Members, false), (Origin::ANONYMOUS, true)] {
