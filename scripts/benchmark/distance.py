@@ -33,7 +33,7 @@ class Row:
     workload: str
     # Independent arrivals a second. Without a rate, the clients run in tight loops.
     rate: int | None = None
-    # The round trips and syncs that an operation needs through a follower.
+    # The round trips and syncs that an operation needs on any of three voters.
     floor: tuple[int, int] = (0, 0)
     clients: int = CLIENTS
     value_bytes: int | None = None
@@ -44,13 +44,13 @@ class Row:
 # The rates are so low that an arrival nearly always finds a free client. Large puts come last on
 # their cluster, since they leave it with snapshots to write.
 ROWS = {
-    "put": Row("put", "put", rate=180, floor=(2, 1)),
-    "lock": Row("lock and release", "lock", rate=120, floor=(4, 2)),
+    "put": Row("put", "put", rate=180, floor=(1, 1)),
+    "lock": Row("lock and release", "lock", rate=120, floor=(2, 2)),
     "get": Row("fresh read", "get", rate=180, floor=(1, 0)),
     "handoff": Row("hand-offs, 9 clients", "handoff", clients=9),
     "puts": Row("puts", "put"),
     "large": Row("puts of 64 KiB, 15 clients", "put", clients=15, value_bytes=65_536),
-    "tls": Row("put with TLS and logins", "put", rate=180, floor=(2, 1), secure=True),
+    "tls": Row("put with TLS and logins", "put", rate=180, floor=(1, 1), secure=True),
     "tls-own": Row("puts with TLS and logins, own clients", "put", secure=True, own_client=True),
 }
 # The rounds of a row, and the seconds of each.

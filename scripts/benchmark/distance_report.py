@@ -53,9 +53,9 @@ def method(settings: Settings) -> list[str]:
         "`sync_file_range` of Ringfence's log. The plot gives the measured round trips and syncs.",
         f"{CLIENTS} clients use {KEYS} keys. A third of them sit beside each member, and call only "
         "that one. Ringfence and etcd are both called through the Rust etcd client.",
-        "The **floor** counts only round trips (R) and syncs (S), for the two thirds of the "
-        "clients at a follower: 2 R + S for a put, twice that for a lock and its release, and R "
-        "for a fresh read. At the leader, each write takes one R less.",
+        "The **floor** counts only round trips (R) and syncs (S): R + S for a put, twice that "
+        "for a lock and its release, and R for a fresh read. A follower that waits for the "
+        "leader's commit needs one more R for each write.",
         "With TLS and logins, all ports use TLS, and the clients' role covers only their keys.",
     ]
     if warmups:

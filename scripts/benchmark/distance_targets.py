@@ -19,11 +19,11 @@ TARGETS: dict[str, dict[str, dict[str, float]]] = {
         **{row: {RATE: 0.9} for row in ("handoff", "puts", "large")},
     },
     "regions": {
-        "put": {P50: 1.05, P99: 1},
-        "lock": {P50: 1.05, P99: 1},
+        "put": {P50: 0.6, P99: 1},
+        "lock": {P50: 0.6, P99: 1},
         "get": {P50: 0.5, P99: 0.5},
-        "handoff": {RATE: 3},
-        "puts": {RATE: 1},
+        "handoff": {RATE: 4},
+        "puts": {RATE: 1.5},
         "large": {RATE: 1},
     },
 }

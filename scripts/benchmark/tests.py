@@ -51,9 +51,9 @@ class Benchmark(unittest.TestCase):
 
     def test_latencies_rates_and_failures_are_judged(self) -> None:
         measured = in_regions(
-            put={"ringfence": figures(66, 79), "etcd": figures(65, 78)},
-            handoff={"ringfence": figures(1, 1, 17), "etcd": figures(1, 1, 6)},
-            puts={"ringfence": figures(1, 1, 1100), "etcd": figures(1, 1, 1000)},
+            put={"ringfence": figures(36, 79), "etcd": figures(65, 78)},
+            handoff={"ringfence": figures(1, 1, 23), "etcd": figures(1, 1, 6)},
+            puts={"ringfence": figures(1, 1, 1600), "etcd": figures(1, 1, 1000)},
             large={"ringfence": figures(1, 1, 200) | {"errors": 1}, "etcd": figures(1, 1, 100)},
             get={"ringfence": figures(31, 33)},
         )
@@ -66,7 +66,7 @@ class Benchmark(unittest.TestCase):
         measured["run"] = {"missing": {"setting-regions": error, "growth-keys": "failed: grpc"}}
         publish.publish(measured)
         document = publish.DOCUMENT.read_text()
-        self.assertIn("| 66 / 69 | \N{EN DASH} | 61 |", document)
+        self.assertIn("| 66 / 69 | \N{EN DASH} | 31 |", document)
         self.assertIn("etcd didn't finish a run of `put`", document)
         self.assertNotIn("grpc", document + publish.FIGURES.read_text())
         plot = ElementTree.parse(publish.PICTURES / "latency.svg").getroot()
