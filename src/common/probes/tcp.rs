@@ -199,10 +199,15 @@ impl TcpStream {
 impl AsyncRead for TcpStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut state = ready!(self.poll_arrived(context));
-        let length = state.copy(buffer.initialize_unfilled())?;
-        buffer.advance(length);
-        state.forget(length);
-        Poll::Ready(Ok(()))
+        // Like a kernel, return all segments that have arrived, so that messages share a read.
+        loop {
+            let length = state.copy(buffer.initialize_unfilled())?;
+            buffer.advance(length);
+            state.forget(length);
+            if length == 0 || !state.segments.front().is_some_and(Segment::has_arrived_with_bytes) {
+                return Poll::Ready(Ok(()));
+            }
+        }
     }
 }
 
@@ -288,6 +293,12 @@ struct Segment {
     due: Instant,
     /// The next retransmission timeout, while the segment is stalled.
     again: Option<Duration>,
+}
+
+impl Segment {
+    fn has_arrived_with_bytes(&self) -> bool {
+        self.again.is_none() && self.due <= Instant::now() && self.bytes.is_some()
+    }
 }
 
 impl State {
