@@ -150,7 +150,7 @@ pub const EXPECTED: &[Expected] = expected! {
     PartCountsAsWhole, Moments, false, ["watches"], "A member that stops between two parts tells the client to resume after their revision.";
     LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when it has waited for a leader in vain.";
     ClockSetBack, Moments, false, ["stamps", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
-    ReadJoinsRound, Default, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
+    ReadJoinsRound, Moments, false, ["majorities", "revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
     LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
     OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
     OldestVersionMissing, Moments, false, ["reads", "revision_order"], "After a snapshot, a read at the oldest revision returns the next revision's data.";

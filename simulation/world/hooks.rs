@@ -154,6 +154,14 @@ impl hooks::World for WorldHooks {
         world.recorder().add(|history| history.decisions.push(decision));
     }
 
+    fn indexed(&self, index: u64, took: Duration) {
+        let Some((world, server)) = self.member() else { return };
+        // Only the leader can tell who has confirmed the index.
+        let (at, supporters) = (world.recorder().now(), world.inner().servers.keys().copied().collect());
+        let decision = Decision { server, at, index, began: Some(at - took.as_nanos() as Time), supporters };
+        world.recorder().add(|history| history.decisions.push(decision));
+    }
+
     fn appended(&self, index: u64) {
         let Some((world, server)) = self.member() else { return };
         world.inner().servers.entry(server).and_modify(|machine| machine.in_term = machine.in_term.max(index));

@@ -153,6 +153,8 @@ pub trait World {
     fn stamped(&self, term: u64, clock_ms: u64);
     /// Reports that the current server has confirmed a read index, which took this long.
     fn confirmed(&self, index: u64, took: Duration);
+    /// Reports that a read on the current server has got its index, which took this long.
+    fn indexed(&self, index: u64, took: Duration);
     /// Reports that the current server appends this entry while it follows, or is, its author.
     fn appended(&self, index: u64);
     /// Reports that the current server is about to grant its vote in this Raft term.
@@ -243,6 +245,11 @@ pub fn stamped(term: u64, clock_ms: u64) {
 /// See [`World::confirmed`].
 pub fn confirmed(index: u64, took: Duration) {
     ask(|world| world.confirmed(index, took));
+}
+
+/// See [`World::indexed`].
+pub fn indexed(index: u64, took: Duration) {
+    ask(|world| world.indexed(index, took));
 }
 
 /// See [`World::appended`].

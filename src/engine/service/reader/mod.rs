@@ -100,6 +100,8 @@ impl Reader {
         let (began, unplaced) = (Instant::now(), self.inner.acknowledged.unplaced());
         let index = self.index().await?;
         let confirmed = began.elapsed();
+        #[cfg(madsim)]
+        ringfence_probes::hooks::indexed(index, confirmed);
         let left = PATIENCE.saturating_sub(confirmed);
         let is_behind = self.inner.replica.applied() < index;
         let applied = self.bounded(left, self.inner.replica.wait_applied(index)).await?;
