@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Setup, World};
 use crate::history::{self, Decision, Log};
 
-/// Reading all disks takes long, so they are read for only one commit in this many.
+/// Reading all disks takes long, so the world reads them for one commit in this many.
 const COMMITS_PER_SAMPLE: u64 = 3;
 
 impl World {

@@ -1,5 +1,5 @@
-//! What a leader has sent: the bytes in flight, by which the policy tells a slow member from a
-//! stuck one, and the newest entry that a follower may commit early.
+//! Tracks a leader's bytes in flight, and its newest notice. The policy uses the bytes to tell a
+//! slow member from a stuck one, and a read index covers the notice.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -40,7 +40,7 @@ const BYTES_AHEAD_MAX: usize = 128 << 10;
 #[derive(Clone, Default)]
 pub struct Notices(Arc<OnceLock<Leader>>);
 
-/// What this member knows of its own log and of its followers.
+/// A leader decides on a notice from its syncs, its voters and its followers' distances.
 struct Leader {
     flushed: LogProgress<TypeConfig>,
     metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
