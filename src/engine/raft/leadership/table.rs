@@ -106,6 +106,11 @@ impl Table {
         self.rows.get(&id).is_some_and(|row| row.distance >= Some(DISTANT_FROM))
     }
 
+    /// Whether the member is distant, and has space for the entry that reads would wait for.
+    pub fn gains_from_notices(&self, id: u64) -> bool {
+        self.is_distant(id) && self.answer(id).is_none_or(|answer| !answer.status.disk_full)
+    }
+
     /// Returns each member's newest status, or why it doesn't answer.
     pub fn statuses(&self) -> BTreeMap<u64, Result<MemberStatus, String>> {
         let failures = self.rows.iter().filter_map(|(id, row)| Some((*id, Err(row.failure.as_ref()?.why.clone()))));

@@ -17,15 +17,15 @@ use std::{
 use futures::{Stream, StreamExt, stream::BoxStream};
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
-use ringfence_proto::peer as pb;
+use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
-use super::{
-    sockets,
-    traffic::{InFlight, Traffic},
-};
-use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED};
+use super::{sockets, traffic::InFlight};
+use crate::{codec, runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::LogId};
+
+/// The message with which a member refuses entries or a snapshot for lack of space.
+pub const DISK_FULL: &str = "the member's disk is full";
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
@@ -47,38 +47,43 @@ impl Transport {
 }
 
 /// Opens the stream and sends the requests. The returned stream of answers ends after the first
-/// error.
+/// error. It omits the answers to notices, of which openraft knows nothing.
 pub async fn open<S>(
     transport: Transport,
-    to: u64,
     requests: S,
     reply_timeout: Duration,
-    traffic: &Traffic,
+    in_flight: Arc<InFlight>,
 ) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send + use<S>, Status>
 where
     S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
 {
-    let in_flight = traffic.begin(to);
     // The transport may keep the requests' stream after it has failed.
     let sent = Arc::downgrade(&in_flight);
     let purged = Arc::new(AtomicBool::new(false));
-    let requests = until_purged(requests, purged.clone());
-    let messages = requests.fuse().inspect(move |message| {
-        if let Some(sent) = sent.upgrade() {
-            sent.add(message.encoded_len());
-        }
+    let messages = until_purged(requests, purged.clone()).fuse().take_while(move |message| {
+        let recorded = sent.upgrade().inspect(|sent| record(sent, message));
+        std::future::ready(recorded.is_some())
     });
     #[cfg(madsim)]
-    let messages = in_order("stream", to, messages);
+    let messages = in_order("stream", in_flight.to, messages);
     let opened = Runtime::timeout(reply_timeout, transport.carry(messages)).await;
     let answers = opened.map_err(|_| Status::deadline_exceeded("opening the replication stream timed out"))??;
-    let answers = Answers { answers, in_flight, purged, reply_timeout, deadline_timer: deadline_timer(reply_timeout) };
+    let deadline_timer = deadline_timer(reply_timeout);
+    let answers = Answers { answers, in_flight, acknowledged: None, purged, reply_timeout, deadline_timer };
     Ok(futures::stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
         let answer = answers.next().await?;
         let rest = answer.is_ok().then_some(answers);
         Some((answer, rest))
     }))
+}
+
+fn record(in_flight: &InFlight, message: &pb::AppendRequest) {
+    if message.is_notice {
+        in_flight.add_notice(message.encoded_len(), message.previous.as_ref().map(codec::log_id_from));
+    } else {
+        in_flight.add(message.encoded_len());
+    }
 }
 
 /// Forwards requests, and ends the stream when the next request would need purged entries; see
@@ -108,6 +113,8 @@ pub fn in_order<T: prost::Message + 'static>(
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
     in_flight: Arc<InFlight>,
+    /// The newest entry that the member has acknowledged on this stream.
+    acknowledged: Option<LogId>,
     /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
@@ -120,17 +127,24 @@ impl Answers {
             tokio::select! {
                 biased;
                 answer = self.answers.next() => return match answer {
-                    Some(Ok(answer)) => {
-                        self.in_flight.settle();
-                        Some(Ok(answer))
-                    }
+                    Some(Ok(answer)) => match self.settle(answer) {
+                        None => continue,
+                        answer => answer,
+                    },
                     // End the stream with an error. If the stream ended normally, openraft would
                     // resume at the same purged entry.
                     None if self.purged.load(Ordering::Acquire) => Some(Err(Status::unavailable(
                         "entries that the member needs are purged: it gets a snapshot",
                     ))),
                     None => None,
-                    Some(Err(status)) => Some(Err(status)),
+                    Some(Err(status)) => {
+                        // This refusal follows all of the member's acknowledgements. After any
+                        // other error, some may be lost.
+                        if status.message() == DISK_FULL {
+                            self.in_flight.withdraw_after(self.acknowledged);
+                        }
+                        Some(Err(status))
+                    }
                 },
                 () = &mut self.deadline_timer => {
                     if self.in_flight.is_overdue(self.reply_timeout) {
@@ -141,10 +155,56 @@ impl Answers {
             }
         }
     }
+
+    /// Records an answer. Returns `None` if it accepts a notice.
+    fn settle(&mut self, answer: pb::AppendResponse) -> Option<Result<pb::AppendResponse, Status>> {
+        let is_notice = self.in_flight.settle();
+        let Some(Outcome::Partial(accepted)) = &answer.result else {
+            return Some(if is_notice { Err(Status::aborted("the member refuses a notice")) } else { Ok(answer) });
+        };
+        self.acknowledged = self.acknowledged.max(accepted.last.as_ref().map(codec::log_id_from));
+        (!is_notice).then_some(Ok(answer))
+    }
 }
 
 /// Returns the timer that triggers the next check for overdue responses. The timer fires after half
 /// the timeout, so that a request that is sent in the meantime is also checked soon enough.
 fn deadline_timer(reply_timeout: Duration) -> Pin<Box<Sleep>> {
     Box::pin(tokio::time::sleep(reply_timeout / 2))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        network::{convert, traffic::Traffic},
+        tests::fixtures::log_id,
+    };
+
+    /// Sends entries 7 and 8, each with a notice. The stream fails after the member's first answer.
+    async fn announced_after(failure: Status) -> Option<LogId> {
+        let traffic = Traffic::default();
+        let in_flight = traffic.begin(2);
+        for index in [7, 8] {
+            in_flight.add(100);
+            in_flight.add_notice(10, Some(log_id(3, index)));
+        }
+        let accepted = convert::stream_response_to(&Ok(Some(log_id(3, 7))));
+        let answers = futures::stream::iter([Ok(accepted), Ok(accepted), Err(failure)]).boxed();
+        let (reply_timeout, purged) = (Duration::from_secs(3600), Arc::default());
+        let deadline_timer = deadline_timer(reply_timeout);
+        let mut answers = Answers { answers, in_flight, acknowledged: None, purged, reply_timeout, deadline_timer };
+        assert!(matches!(answers.next().await, Some(Ok(_))));
+        assert_eq!(answers.in_flight.bytes(), 120);
+        assert!(matches!(answers.next().await, Some(Err(_))), "the answer to the notice is omitted");
+        drop(answers);
+        traffic.begin(2);
+        traffic.announced()
+    }
+
+    #[tokio::test]
+    async fn only_a_full_disk_withdraws_the_notice_of_an_unacknowledged_entry() {
+        assert_eq!(announced_after(Status::resource_exhausted(DISK_FULL)).await, Some(log_id(3, 7)));
+        assert_eq!(announced_after(Status::unavailable("the connection broke")).await, Some(log_id(3, 8)));
+    }
 }

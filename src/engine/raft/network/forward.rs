@@ -92,7 +92,8 @@ impl Forwarder<'_> {
     }
 
     pub async fn read_index(&self, vote: Option<Vote>) -> Result<ReadIndex, ForwardError> {
-        let request = pb::ReadIndexRequest { sender: self.sender(), vote: vote.as_ref().map(codec::vote_to) };
+        let vote = vote.as_ref().map(codec::vote_to);
+        let request = pb::ReadIndexRequest { sender: self.sender(), vote, awaits_commit: true };
         let mut client = self.call_client()?;
         let answer = self.within(ask!("forward", self.to, client.read_index(request))).await?;
         use pb::read_index_response::Result as Message;

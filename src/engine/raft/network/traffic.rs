@@ -1,5 +1,5 @@
-//! Tracks a leader's bytes in flight, and its newest notice. The policy uses the bytes to tell a
-//! slow member from a stuck one, and a read index covers the notice.
+//! Tracks a leader's bytes in flight, and its notices. The policy uses the bytes to tell a slow
+//! member from a stuck one, and a read index covers the notices.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,11 +27,20 @@ pub fn transfer_time(bytes: usize) -> Duration {
 /// A leader's outgoing requests.
 #[derive(Default)]
 pub struct Traffic {
-    streams: Mutex<Vec<(u64, Weak<InFlight>)>>,
+    streams: Mutex<Streams>,
     is_muted: AtomicBool,
     motive: Mutex<Option<(u64, Motive)>>,
-    announced: Mutex<Option<LogId>>,
 }
+
+#[derive(Default)]
+struct Streams {
+    open: Vec<(Weak<InFlight>, Announced)>,
+    /// The newest entry that a stream announced before it ended.
+    announced: Option<LogId>,
+}
+
+/// The newest entry that the member may commit because of one stream's notices.
+type Announced = Arc<Mutex<Option<LogId>>>;
 
 /// The bytes on their way to one member.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,32 +54,30 @@ pub struct Sending {
 impl Traffic {
     /// Begins a stream or a call to this member. Its requests count until the result is dropped.
     pub fn begin(&self, to: u64) -> Arc<InFlight> {
-        let (in_flight, mut streams) = (Arc::default(), self.streams.lock());
-        streams.retain(|(_, stream)| stream.strong_count() > 0);
-        streams.push((to, Arc::downgrade(&in_flight)));
+        let in_flight = Arc::new(InFlight { to, ..InFlight::default() });
+        let Streams { open, announced } = &mut *self.streams.lock();
+        for (_, ended) in open.extract_if(.., |(stream, _)| stream.strong_count() == 0) {
+            *announced = (*announced).max(*ended.lock());
+        }
+        open.push((Arc::downgrade(&in_flight), in_flight.announced.clone()));
         in_flight
     }
 
     pub fn sending(&self) -> BTreeMap<u64, Sending> {
         let mut all = BTreeMap::<u64, Sending>::new();
-        for (to, stream) in self.streams.lock().iter().filter_map(|(to, it)| Some((*to, it.upgrade()?))) {
-            let sending = all.entry(to).or_default();
+        for stream in self.streams.lock().open.iter().filter_map(|(stream, _)| stream.upgrade()) {
+            let sending = all.entry(stream.to).or_default();
             sending.largest_bytes =
-                stream.requests.lock().iter().fold(sending.largest_bytes, |most, it| most.max(it.1));
+                stream.requests.lock().iter().fold(sending.largest_bytes, |most, it| most.max(it.bytes));
             sending.snapshot_bytes += stream.snapshot_bytes.load(Ordering::Relaxed);
         }
         all
     }
 
-    /// Records that a follower is about to get a notice of this entry.
-    pub fn announce(&self, entry: LogId) {
-        let mut announced = self.announced.lock();
-        *announced = announced.max(Some(entry));
-    }
-
     /// The newest entry of any notice, perhaps from an earlier term.
     pub fn announced(&self) -> Option<LogId> {
-        *self.announced.lock()
+        let streams = self.streams.lock();
+        streams.open.iter().fold(streams.announced, |newest, (_, entry)| newest.max(*entry.lock()))
     }
 
     /// Stops or resumes heartbeats and new replication streams. Open streams go on.
@@ -97,15 +104,41 @@ impl Traffic {
 /// The unanswered requests of one stream or call.
 #[derive(Default)]
 pub struct InFlight {
-    /// For each request, the oldest first: when it was sent or the one before it was answered, and
-    /// its size.
-    requests: Mutex<VecDeque<(Instant, usize)>>,
+    pub to: u64,
+    /// The oldest is first.
+    requests: Mutex<VecDeque<Sent>>,
     snapshot_bytes: AtomicU64,
+    announced: Announced,
+}
+
+struct Sent {
+    /// When the request was sent, or the one before it was answered.
+    since: Instant,
+    bytes: usize,
+    is_notice: bool,
 }
 
 impl InFlight {
     pub fn add(&self, bytes: usize) {
-        self.requests.lock().push_back((Instant::now(), bytes));
+        self.requests.lock().push_back(Sent { since: Instant::now(), bytes, is_notice: false });
+    }
+
+    /// Adds a notice of this entry. Call it before the notice leaves, so that reads cover the entry
+    /// before the member can commit it.
+    pub fn add_notice(&self, bytes: usize, entry: Option<LogId>) {
+        *self.announced.lock() = entry;
+        self.requests.lock().push_back(Sent { since: Instant::now(), bytes, is_notice: true });
+    }
+
+    /// Records that the member won't sync anything after `last` from this stream, and so can't
+    /// commit it either.
+    pub fn withdraw_after(&self, last: Option<LogId>) {
+        let mut announced = self.announced.lock();
+        *announced = announced.min(last);
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.requests.lock().iter().map(|sent| sent.bytes).sum()
     }
 
     /// Records that the transport has taken more bytes of a snapshot.
@@ -113,17 +146,18 @@ impl InFlight {
         self.snapshot_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Records the answer to the oldest request.
-    pub fn settle(&self) {
+    /// Records the answer to the oldest request, and returns whether that was a notice.
+    pub fn settle(&self) -> bool {
         let mut requests = self.requests.lock();
-        requests.pop_front();
-        if let Some((since, _)) = requests.front_mut() {
-            *since = Instant::now();
+        let answered = requests.pop_front();
+        if let Some(next) = requests.front_mut() {
+            next.since = Instant::now();
         }
+        answered.is_some_and(|sent| sent.is_notice)
     }
 
     /// Whether the oldest request has had `timeout`, and the time for its bytes.
     pub fn is_overdue(&self, timeout: Duration) -> bool {
-        self.requests.lock().front().is_some_and(|(since, bytes)| since.elapsed() >= timeout + transfer_time(*bytes))
+        self.requests.lock().front().is_some_and(|sent| sent.since.elapsed() >= timeout + transfer_time(sent.bytes))
     }
 }

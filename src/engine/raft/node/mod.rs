@@ -236,6 +236,13 @@ impl Node {
         self.parts.participation.take_part().await.expect("the disk works");
     }
 
+    /// Makes this member treat the others as distant, until it next measures the links.
+    #[cfg(test)]
+    pub(super) fn pretend_distance(&self) {
+        let mut table = self.parts.eligibility.table.lock();
+        table.rows.values_mut().for_each(|row| row.distance = Some(std::time::Duration::from_secs(1)));
+    }
+
     /// Starts an election now, as in a leadership transfer, so the other members' leader leases
     /// don't block it.
     #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::{
     leadership::dead_leader::DeadLeaderDetector,
     membership::{comparison::Comparison, parts::Parts, restored::meeting::Meeting},
     network::{
+        append::DISK_FULL,
         confirmations::{ReadIndex, Unconfirmed},
         convert,
     },
@@ -49,7 +50,8 @@ impl PeerService {
         }
         let index =
             Unconfirmed::take(&self.parts.raft, &self.parts.pool).await.ok()?.confirmed_by(sender.node, &vote)?;
-        self.comparison.allows_read(index.index()).await.then_some(index)
+        let is_understood = request.awaits_commit || matches!(index, ReadIndex::Committed(_));
+        (is_understood && self.comparison.allows_read(index.index()).await).then_some(index)
     }
 
     /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. To find
@@ -426,7 +428,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 /// Fails unless the disk has space. The status code isn't one that a broken connection causes, so
 /// the caller's retry limiter doesn't slow its retries.
 fn expect_space(has_space: bool) -> Result<(), Status> {
-    if has_space { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
+    if has_space { Ok(()) } else { Err(Status::resource_exhausted(DISK_FULL)) }
 }
 
 fn invalid(error: DecodeError) -> Status {

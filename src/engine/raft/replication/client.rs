@@ -24,11 +24,7 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
-use super::{
-    heartbeats::Heartbeats,
-    notices::{Notices, Unanswered},
-    search::Search,
-};
+use super::{heartbeats::Heartbeats, notices::Notices, search::Search};
 use crate::network::{
     append, ask, convert,
     forward::Forwarder,
@@ -156,20 +152,11 @@ impl Link {
         }
     }
 
-    /// Decodes an answer on the replication stream. Returns `None` if it answers a notice, of which
-    /// openraft knows nothing.
-    fn read(
-        &self,
-        reply: Result<pb::AppendResponse, Status>,
-        unanswered: &Unanswered,
-    ) -> Result<Option<AppendResult<TypeConfig>>, RpcError> {
+    /// Decodes an answer on the replication stream.
+    fn read(&self, reply: Result<pb::AppendResponse, Status>) -> Result<AppendResult<TypeConfig>, RpcError> {
         let answer = convert::stream_response_from(&reply.map_err(rpc_error)?).map_err(network_error)?;
         self.note_answer(&answer);
-        match (unanswered.settle(), answer) {
-            (false, answer) => Ok(Some(answer)),
-            (true, Ok(_)) => Ok(None),
-            (true, Err(_)) => Err(rpc_error(Status::aborted("the member refuses a notice"))),
-        }
+        Ok(answer)
     }
 
     fn report_reversion(&self) {
@@ -245,7 +232,7 @@ impl Link {
             return Err(Status::failed_precondition("the member has an empty disk, and awaits its readmission"));
         }
         if answer.status.is_some_and(|status| status.disk_full) {
-            return Err(Status::resource_exhausted("the member's disk is full"));
+            return Err(Status::resource_exhausted(append::DISK_FULL));
         }
         Ok(true)
     }
@@ -390,13 +377,10 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
             let link: &'s Self = self;
             let Network { pool, reply_timeout, notices, .. } = &link.network;
-            let unanswered = Unanswered::default();
-            let messages = notices.among(input, (pool.clone(), link.target), unanswered.clone());
-            let opened = append::open(transport, link.target, messages, *reply_timeout, pool.traffic()).await;
-            let replies = link.record_attempt(opened)?;
-            let replies =
-                replies.filter_map(move |reply| std::future::ready(link.read(reply, &unanswered).transpose()));
-            Ok(replies.boxed())
+            let in_flight = pool.traffic().begin(link.target);
+            let messages = notices.among(input, (link.sender(), link.target), Arc::downgrade(&in_flight));
+            let opened = append::open(transport, messages, *reply_timeout, in_flight).await;
+            Ok(link.record_attempt(opened)?.map(|reply| link.read(reply)).boxed())
         })
     }
 

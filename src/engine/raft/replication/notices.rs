@@ -7,8 +7,8 @@
 //! follows that entry, and a member of an earlier version answers it like any other request.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::{Arc, OnceLock},
+    collections::BTreeSet,
+    sync::{Arc, OnceLock, Weak},
     task::{Poll, ready},
 };
 
@@ -20,13 +20,12 @@ use openraft::{
 };
 use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
-use prost::Message as _;
 use ringfence_proto::peer as pb;
 
 use crate::{
     leadership::{eligibility::Eligibility, table::Table},
     majority::has_majorities,
-    network::{convert, pool::Pool},
+    network::{convert, traffic::InFlight},
     types::{LogId, Membership, TypeConfig, Vote},
 };
 
@@ -47,31 +46,6 @@ struct Leader {
     table: Arc<Mutex<Table>>,
 }
 
-/// The unanswered messages of one stream, the oldest first. Clones share their state.
-#[derive(Clone, Default)]
-pub struct Unanswered(Arc<Mutex<VecDeque<Sent>>>);
-
-struct Sent {
-    is_notice: bool,
-    bytes: usize,
-}
-
-impl Unanswered {
-    fn add(&self, message: pb::AppendRequest) -> pb::AppendRequest {
-        self.0.lock().push_back(Sent { is_notice: message.is_notice, bytes: message.encoded_len() });
-        message
-    }
-
-    fn has_room_for_notice(&self) -> bool {
-        self.0.lock().iter().map(|sent| sent.bytes).sum::<usize>() <= BYTES_AHEAD_MAX
-    }
-
-    /// Takes the oldest message, and returns whether it was a notice.
-    pub fn settle(&self) -> bool {
-        self.0.lock().pop_front().is_some_and(|sent| sent.is_notice)
-    }
-}
-
 impl Notices {
     /// Begins to send notices. The network exists before raft, so it can't get these parts earlier.
     pub fn begin(&self, Eligibility { raft, table, .. }: &Eligibility) {
@@ -83,10 +57,10 @@ impl Notices {
     pub fn among(
         &self,
         mut requests: impl Stream<Item = Request> + Send + Unpin + 'static,
-        (pool, to): (Pool, u64),
-        unanswered: Unanswered,
+        (sender, to): (Option<pb::Sender>, u64),
+        in_flight: Weak<InFlight>,
     ) -> impl Stream<Item = pb::AppendRequest> + Send + Unpin + 'static {
-        let (leader, sender) = (self.0.clone(), Some(pool.sender(to)));
+        let leader = self.0.clone();
         let next_sync =
             async |mut flushed: LogProgress<TypeConfig>| flushed.changed().await.ok().map(|()| ((), flushed));
         let mut syncs = None;
@@ -94,25 +68,23 @@ impl Notices {
         let (mut sent, mut told): (Option<(Vote, LogId)>, Option<LogId>) = (None, None);
         stream::poll_fn(move |context| {
             if let Some((vote, last)) = sent.filter(|(_, last)| told < Some(*last))
-                && let Some(leader) = leader.get().filter(|leader| leader.table.lock().is_distant(to))
-                && unanswered.has_room_for_notice()
+                && let Some(leader) = leader.get().filter(|leader| leader.table.lock().gains_from_notices(to))
+                && in_flight.upgrade().is_some_and(|in_flight| in_flight.bytes() <= BYTES_AHEAD_MAX)
             {
                 let syncs =
                     syncs.get_or_insert_with(|| stream::unfold(leader.flushed.clone(), next_sync).fuse().boxed());
                 while let Poll::Ready(Some(())) = syncs.poll_next_unpin(context) {}
                 if let Some(entry) = leader.durable(vote, last, to).filter(|entry| told < Some(*entry)) {
-                    // Reads must cover the entry before the member can commit it.
-                    pool.traffic().announce(entry);
                     told = Some(entry);
                     let notice = Request { vote, prev_log_id: told, entries: Vec::new(), leader_commit: None };
                     let message = convert::append_request_to(&notice, sender);
-                    return Poll::Ready(Some(unanswered.add(pb::AppendRequest { is_notice: true, ..message })));
+                    return Poll::Ready(Some(pb::AppendRequest { is_notice: true, ..message }));
                 }
             }
             Poll::Ready(ready!(requests.poll_next_unpin(context)).map(|request| {
                 sent = convert::last_of(&request).map(|last| (request.vote, last));
                 told = told.max(request.leader_commit);
-                unanswered.add(convert::append_request_to(&request, sender))
+                convert::append_request_to(&request, sender)
             }))
         })
     }
@@ -161,18 +133,6 @@ mod tests {
 
     use super::*;
     use crate::types::Addresses;
-
-    #[test]
-    fn no_notice_follows_a_large_unanswered_request() {
-        let unanswered = Unanswered::default();
-        let payload = Some(ringfence_proto::storage::log_record::Payload::Entry(vec![0; BYTES_AHEAD_MAX].into()));
-        let records = vec![ringfence_proto::storage::LogRecord { log_id: None, payload }];
-        unanswered.add(pb::AppendRequest { is_notice: true, ..Default::default() });
-        assert!(unanswered.has_room_for_notice());
-        unanswered.add(pb::AppendRequest { records, ..Default::default() });
-        assert!(unanswered.settle() && !unanswered.has_room_for_notice());
-        assert!(!unanswered.settle() && unanswered.has_room_for_notice());
-    }
 
     #[test]
     fn only_two_voters_of_at_most_three_are_a_majority() {

@@ -1,6 +1,8 @@
 //! Tests full disks: a member without free space accepts no entries and doesn't lead. It recovers
 //! by itself once there is space.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ringfence_consensus::{Consensus as _, Membership as _};
 
@@ -58,6 +60,34 @@ async fn nobody_leads_while_all_disks_are_full() {
     plan.disks.disk(2).set_room(PLENTY);
     applied(of(&nodes, 2), index).await;
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fresh_reads_go_on_while_no_distant_follower_has_space_for_a_write() {
+    let plan = plan(3);
+    let (leads, followers) = plan.start_three().await;
+    followers.iter().for_each(|follower| plan.disks.disk(follower.id()).set_room(0));
+    until("both are full", || followers.iter().all(|follower| follower.node.status().disk_full)).await;
+    leads.node.pretend_distance();
+    let before = leads.node.status().last_log;
+    let reads = async {
+        until("the leader has the entry", || leads.node.status().last_log > before).await;
+        for _ in 0..20 {
+            // A read that begins before the followers' refusals waits for the entry.
+            let read = || tokio::time::timeout(Duration::from_secs(1), leads.node.read_index());
+            while read().await != Ok(Ok(before)) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let write = async {
+        assert!(leads.node.propose(entry("b")).await.is_err());
+        std::future::pending().await
+    };
+    let both = async { tokio::select!(() = reads => (), () = write => ()) };
+    tokio::time::timeout(PATIENCE, both).await.expect("the reads wait for the write");
+    stop_all(followers.into_iter().chain([leads])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

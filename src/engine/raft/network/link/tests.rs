@@ -73,7 +73,7 @@ async fn a_replication_link_delivers_its_final_status_unchanged() {
 }
 
 fn read(number: u64) -> pb::ReadIndexRequest {
-    pb::ReadIndexRequest { vote: None, sender: sender(number) }
+    pb::ReadIndexRequest { sender: sender(number), ..Default::default() }
 }
 
 /// The side of a call link that receives the calls.
