@@ -130,7 +130,7 @@ STEPS = [
     verify("rustdoc-simulated", IDLE,
            "linted_simulation doc --no-deps --document-private-items", SIMULATION),
 
-    real("rust", "default", "default_tests", END_TO_END, needs="build-tests"),
+    real("rust", "default", "with_own_tmp default_tests", END_TO_END, needs="build-tests"),
     # This has the faults, and the data of released versions.
     real("slow-rust", "long", "slow_tests", END_TO_END, needs="build-all-tests"),
     # This has the power cuts, and the unit tests of the checkers.

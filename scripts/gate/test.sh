@@ -43,7 +43,16 @@ build_default_tests() {
 }
 build_all_tests() { cargo build --locked --workspace --bins --tests && build_programs; }
 # Without --tests, cargo would also build every example. Clippy checks those.
-default_tests() { with_own_tmp cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}"; }
+quick_tests() { cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}" "$@"; }
+# The unit tests mostly wait for timers, so they run beside the others.
+default_tests() {
+    local log=$target/steps/unit-tests.log code=0
+    quick_tests tests:: >"$log" 2>&1 &
+    quick_tests --skip=tests:: || code=1
+    wait $! || code=1
+    cat "$log"
+    return "$code"
+}
 slow_tests() {
     with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}" --skip=faults::overloaded::
 }
