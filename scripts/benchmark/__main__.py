@@ -106,7 +106,8 @@ def measure(given):
     elif given.setting:
         timing = (given.rounds, given.seconds)
         for name in given.setting:
-            found["distance"][name] = distance.measure(given, name, timing, timing)
+            rows = given.rows or distance.usual_rows(name)
+            found["distance"][name] = distance.measure(given, name, rows, (timing, timing))
             results.save(found, given.json)
     elif given.same_client:
         found["same_client"] = same_client.measure(given, given.cases, given.seconds)

@@ -41,20 +41,11 @@ def summary(results: dict) -> tuple[list[str], list[list[str]]]:
         run = results[part]
         for peer, version in run.get("versions", {}).items():
             if peer != "ringfence" and (measured := run["workloads"]):
-                if part == "same_client" and (puts := machine_puts(results)):
-                    # Two parts of a run measure these puts, and the document shows one of them.
-                    measured = measured | {"put": puts}
                 head.append(f"{TITLES[peer]} {version}")
                 columns.append([ratio(measured.get(name, {}), peer) for name in DOES])
     labels = [f"`{name}`: {does}" for name, does in DOES.items()]
     rows = [list(row) for row in zip(labels, *columns, strict=True)]
     return head, [row for row in rows if set(row[1:]) - {"–"}]
-
-
-def machine_puts(results: dict) -> dict:
-    """Returns each system's puts in tight loops without added delays, if etcd's were measured."""
-    puts = results["distance"].get("machine", {}).get("rows", {}).get("puts", {})
-    return puts if "etcd" in puts else {}
 
 
 def ratio(systems: dict, peer: str) -> str:

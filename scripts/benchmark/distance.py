@@ -63,17 +63,21 @@ def usual_rows(name: str) -> list[str]:
 
 
 def measure(
-    given: Namespace, name: str, latency: Timing, loops: Timing, shared: WarmZooKeeper | None = None
+    given: Namespace,
+    name: str,
+    keys: list[str],
+    timings: tuple[Timing, Timing],
+    shared: WarmZooKeeper | None = None,
 ) -> dict[str, Any]:
     """Returns one setting of the results' part `distance`."""
-    setting = SETTINGS[name]
+    setting, (latency, loops) = SETTINGS[name], timings
     found: dict[str, Any] = {
         "round_trip_ms": setting.measured_round_trip_ms(),
         "sync_ms": setting.measured_sync_ms(),
         "latency": latency,
         "loops": loops,
     }
-    rows = {key: row for key, row in ROWS.items() if key in (given.rows or usual_rows(name))}
+    rows = {key: row for key, row in ROWS.items() if key in keys}
     measured = {}
     for secure in sorted({row.secure for row in rows.values()}):
         with ExitStack() as running:

@@ -1,4 +1,4 @@
-"""`scripts/bench --publish`: measures everything on the published page, in one run of 17 minutes.
+"""`scripts/bench --publish`: measures everything on the published page, in one run of half an hour.
 
 The run saves its results after each part. A part that fails is listed on the page, and `--resume`
 measures it again.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -20,7 +21,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from . import curves, distance, java_client, results, same_client, turns
+from . import curves, distance, java_client, results, same_client, storm, turns
 from .failover import BRIEF_LOOK_S
 from .measuring import disk_sync_ms
 from .rounds import Case
@@ -34,7 +35,7 @@ Results = dict[str, Any]
 ROUND_S, WARMUP_S = 2, 0.5
 SAME_CLIENT = ["put", "get", "lock", "handoff", "watch"]
 OWN_CLIENTS = [*SAME_CLIENT, "stale-get", "semaphore", "renew", "put:1"]
-# Tight loops have one round in each setting.
+# A round of tight loops in a setting.
 LOOPS_S = 3
 ZOOKEEPER_WARMUP_S = 40
 GROWTH_S, GROWTH_WARMUP_S = 2, 1
@@ -42,11 +43,12 @@ GROWTH_S, GROWTH_WARMUP_S = 2, 1
 HOLD_S = 7
 # etcd needs minutes to fill the last size of these curves.
 SHORTENED = ("keys", "sessions")
-FAILOVERS = 3
+# The README quotes Ringfence's kills. The other rows are there to compare.
+KILLS, OTHER_FAILOVERS = 30, 5
 # Uncounted points with the usual load, which warm up ZooKeeper's JVMs before a curve.
 ZOOKEEPER_WARMUP_SIZES = {"clients": [64] * 3, "values": [256] * 3}
-# The longest part takes three minutes. One that hangs is stopped, so that the others still run.
-PART_S_MAX = 6 * 60
+# The longest part takes four minutes. One that hangs is stopped, so that the others still run.
+PART_S_MAX = 8 * 60
 
 
 class Skipped(Exception):
@@ -59,9 +61,13 @@ def all_systems(given: Namespace) -> list[Any]:
 
 
 def in_setting(name: str, given: Namespace) -> Results:
-    latency, loops = (given.rounds, given.seconds or ROUND_S), (1, given.seconds or LOOPS_S)
-    shared = given.zookeeper if name == "machine" else None
-    return {"distance": {name: distance.measure(given, name, latency, loops, shared)}}
+    latency, loops = ((given.rounds, given.seconds or usual) for usual in (ROUND_S, LOOPS_S))
+    rows, shared = distance.usual_rows(name), None
+    if name == "machine":
+        # `same-client` measures these.
+        rows.remove("puts")
+        shared = given.zookeeper
+    return {"distance": {name: distance.measure(given, name, rows, (latency, loops), shared)}}
 
 
 def with_etcds_client(given: Namespace) -> Results:
@@ -82,14 +88,8 @@ def with_own_clients(given: Namespace) -> Results:
     return {"workloads": turns.measure(systems, cases, given.own_rounds, seconds, WARMUP_S)}
 
 
-def failover(system: str, flags: list[str], given: Namespace) -> Results:
-    if "--partition" in flags and os.geteuid() != 0:
-        raise Skipped("cutting off a leader needs root")
-    times = str(1 if given.quick else FAILOVERS)
-    command = ["scripts/failover", times]
-    if system != "ringfence":
-        command = [sys.executable, "-m", "benchmark.failover", str(given.versus)]
-        command += ["--peers", system, "--times", times]
+def output_of(command: list[str], given: Namespace) -> tuple[str, int]:
+    """Runs a measuring script on the given programs, and returns its output and exit code."""
     environment = os.environ | {
         "RINGFENCE_BINARIES": str(given.programs),
         "RINGFENCED": str(given.programs / "ringfenced"),
@@ -97,22 +97,41 @@ def failover(system: str, flags: list[str], given: Namespace) -> Results:
         "TMPDIR": str(HOME.resolve()),
     }
     with subprocess.Popen(
-        [*command, "--json", "--brief", *flags],
+        [*command, "--json"],
         env=environment,
         stdout=subprocess.PIPE,
         text=True,
         start_new_session=True,
     ) as process:
         try:
-            output = process.communicate()[0]
+            return process.communicate()[0], process.returncode
         except BaseException:
             os.killpg(process.pid, signal.SIGTERM)
             raise
-    if process.returncode:
-        raise RuntimeError(f"the measurement exited with {process.returncode}")
+
+
+def failover(system: str, flags: list[str], given: Namespace) -> Results:
+    if "--partition" in flags and os.geteuid() != 0:
+        raise Skipped("cutting off a leader needs root")
+    usual = KILLS if system == "ringfence" and not flags else OTHER_FAILOVERS
+    times = str(1 if given.quick else usual)
+    command = ["scripts/failover", times]
+    if system != "ringfence":
+        command = [sys.executable, "-m", "benchmark.failover", str(given.versus)]
+        command += ["--peers", system, "--times", times]
+    output, code = output_of([*command, "--brief", *flags], given)
+    if code:
+        raise RuntimeError(f"the measurement exited with {code}")
     lines = [json.loads(line) for line in output.splitlines()]
     waits = [{key: ms for key, ms in line.items() if key.endswith("_ms")} for line in lines]
     return {"failover": {f"{system}, {lines[0]['settings']}": waits}}
+
+
+def at_scale(system: str, given: Namespace) -> Results:
+    if not shutil.which("go"):
+        raise Skipped("etcd's client needs Go")
+    output, _ = output_of(storm.command(system, given.quick), given)
+    return {"storm": {system: storm.figures(output)}}
 
 
 def growth(name: str, given: Namespace) -> Results:
@@ -142,6 +161,7 @@ PARTS: dict[str, Callable[[Namespace], Results]] = {
         for how in ("partition", "stop")
     },
     **{f"failover-tight-{name}": partial(failover, name, ["--tight"]) for name in SYSTEMS},
+    **{f"storm-{name}": partial(at_scale, name) for name in ("ringfence", "etcd")},
     **{f"growth-{name}": partial(growth, name) for name in curves.CURVES if name != "work"},
 }
 # Only `--parts` runs these.

@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from . import comparison, distance_report, java_client_report, plain, results, words
+from . import comparison, distance_report, java_client_report, plain, results, storm, words
 from .charts import Chart
 from .curves import HOLD_SECONDS
 from .failover import LOOK_S
@@ -70,9 +70,8 @@ def parts(everything: dict) -> Iterator[str]:
         yield table(head, rows)
     if run := everything["same_client"]:
         rounds = " Figures are medians of {rounds} rounds of {seconds} s.".format(**run["settings"]) if "settings" in run else ""
-        puts = " Puts are those of “One machine” below." if comparison.machine_puts(everything) else ""
         yield (
-            f"Against etcd, that client is the Rust etcd client (`scripts/bench --same-client`).{rounds}{puts} "
+            f"Against etcd, that client is the Rust etcd client (`scripts/bench --same-client`).{rounds} "
             + " ".join(comparison.better(run))
         )
     if incomplete := [*words.missing(everything), *words.errors(everything)]:
@@ -106,6 +105,8 @@ def parts(everything: dict) -> Iterator[str]:
             "“Tight” means the shortest timeouts that cause no false elections on one machine."
         )
         yield table(comparison.WAIT_HEAD, comparison.waits(everything))
+    if everything["storm"]:
+        yield from (storm.INTRODUCTION, table(storm.HEAD, storm.rows(everything["storm"])))
     head, rows = comparison.growth(everything["curves"])
     if rows:
         yield "## Growth"

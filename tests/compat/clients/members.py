@@ -76,19 +76,22 @@ class Members:
     def data(self, member: int) -> Path:
         return self.disks / f"data{member}"
 
-    def start(self, *members: int) -> None:
+    def command(self, member: int) -> list[str]:
         addresses = self.advertised or self.proxy.addresses
         founders = ",".join(
             f"{one + 1}={addresses[one]}/{self.peer_addresses[one]}" for one in self.all
         )
+        flags = (
+            f"--cluster=suite --node-id={member + 1} --members={founders} --stop-with-stdin "
+            f"--client-listen=127.0.0.1:{self.ports[member]} --founding-wait-ms=0 "
+            f"--peer-listen={self.peers[member]} --disk-reserve-bytes=1048576"
+        )
+        command = [self.program, *flags.split(), f"--data-dir={self.data(member)}"]
+        return command + self.flags + self.own_flags[member]
+
+    def start(self, *members: int) -> None:
         for member in members or self.all:
-            flags = (
-                f"--cluster=suite --node-id={member + 1} --members={founders} --stop-with-stdin "
-                f"--client-listen=127.0.0.1:{self.ports[member]} --founding-wait-ms=0 "
-                f"--peer-listen={self.peers[member]} --disk-reserve-bytes=1048576"
-            )
-            command = [self.program, *flags.split(), f"--data-dir={self.data(member)}", *self.flags]
-            command += self.own_flags[member]
+            command = self.command(member)
             with (self.directory / f"member{member}.log").open("ab") as log:
                 self.processes[member] = subprocess.Popen(
                     command, env=self.environment, stdin=subprocess.PIPE, stdout=log, stderr=log

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 
 import builds
 from cluster import Failed
-from storm_cluster import TXN_KEYS, Cluster, chunks, put, txn
+from storm_cluster import SERVERS, TXN_KEYS, Cluster, chunks, put, txn
 from storm_holder import OTHERS, Holder
 from workshop import Broken, Unavailable, Workshop
 
@@ -75,6 +75,7 @@ class Report:
     faults: dict[str, dict[str, float]] = field(default_factory=dict)
     losses: dict[str, dict[str, int]] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
+    finished: bool = False
 
 
 def say(text: str) -> None:
@@ -159,15 +160,21 @@ class Storm:
             ]
         return changes
 
-    def rage(self) -> None:
+    def rage(self, kills: int) -> None:
         # A lease that isn't renewed after a fault runs out within this time.
         lease_s = self.size.ttl_s + 1
         # The quick storm waits out a lease only under the frozen leader.
         pause_s = 0 if self.size == QUICK else lease_s
-        self.fault("killed leader", self.cluster.leader(), signal.SIGKILL, pause_s)
-        self.fault("frozen leader", self.cluster.leader(), signal.SIGSTOP, lease_s)
-        for member in self.cluster.members.all:
-            self.fault(f"restart of member {member + 1}", member, signal.SIGTERM, 0)
+        if kills:
+            # etcd would hold a write that it has forwarded to the dead leader for 7 s.
+            self.cluster.create_timeout_s = 0.25
+            for kill in range(1, kills + 1):
+                self.fault(f"kill {kill}", self.cluster.leader(), signal.SIGKILL, pause_s)
+        else:
+            self.fault("killed leader", self.cluster.leader(), signal.SIGKILL, pause_s)
+            self.fault("frozen leader", self.cluster.leader(), signal.SIGSTOP, lease_s)
+            for member in self.cluster.members.all:
+                self.fault(f"restart of member {member + 1}", member, signal.SIGTERM, 0)
         begun = time.monotonic()
         self.each(lambda one: one.write(one.watches))
         self.each(lambda one: one.catch_up())
@@ -175,17 +182,20 @@ class Storm:
         self.judge("the end", changes_needed=0)
 
 
-def run(commands: dict[str, list[str]], size: Size) -> Report:
+def run(
+    commands: dict[str, list[str]], size: Size, servers: str = "ringfence", kills: int = 0
+) -> Report:
     report = Report(list(commands), size.scale)
     directory = builds.WORK / "runs" / f"storm-{'-'.join(commands)}-{size.scale:g}"
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     say(f"{', '.join(commands)} at scale {size.scale:g}; the logs are in {directory}")
     with ExitStack() as cleanups:
-        storm = Storm(Cluster(directory, cleanups), size, report)
+        storm = Storm(Cluster(directory, cleanups, servers), size, report)
         try:
             storm.prepare(commands)
-            storm.rage()
+            storm.rage(kills)
+            report.finished = True
         except (Failed, BrokenPipeError) as error:
             report.failures.append(str(error))
     return report
@@ -218,11 +228,15 @@ def main() -> None:
     parser = argparse.ArgumentParser("scripts/torture --failover")
     parser.add_argument("--holder", choices=[*HOLDERS, "all"], default="all")
     parser.add_argument("--scale", type=positive, default=1, help="a share of the full size")
+    parser.add_argument("--servers", choices=SERVERS, default="ringfence")
     parser.add_argument("--json", action="store_true")
     kinds = parser.add_mutually_exclusive_group()
     kinds.add_argument("--compare", action="store_true", help="first run a tenth of the size")
     kinds.add_argument("--quick", action="store_true", help="CI's small storm, at its own scale")
+    kinds.add_argument("--kills", type=int, default=0, help="only kill the leader, this often")
     options = parser.parse_args()
+    if options.servers == "etcd" and (options.holder != "etcd" or not shutil.which("etcd")):
+        parser.error("--servers etcd needs --holder etcd, and etcd on PATH")
     clients = LIBRARIES if options.holder == "all" else [options.holder]
     builds.WORK.mkdir(parents=True, exist_ok=True)
     try:
@@ -232,8 +246,9 @@ def main() -> None:
     reports = []
     for holders in [commands] if options.quick else [{one: commands[one]} for one in clients]:
         if options.compare:
-            reports.append(run(holders, Size(options.scale / 10)))
-        reports.append(run(holders, QUICK if options.quick else Size(options.scale)))
+            reports.append(run(holders, Size(options.scale / 10), options.servers))
+        size = QUICK if options.quick else Size(options.scale)
+        reports.append(run(holders, size, options.servers, options.kills))
         if options.compare:
             compare(*reports[-2:])
     if options.json:

@@ -51,27 +51,56 @@ class Gateway:
         self.socket.sendall(f"{head}\r\n\r\n{body}".encode())
 
     def receive(self) -> bytes:
-        status, length = self.answers.readline(), 0
+        status, length = self.answers.readline(), None
         while line := self.answers.readline().strip():
             if line.lower().startswith(b"content-length:"):
                 length = int(line.split(b":")[1])
-        body = self.answers.read(length)
+        body = self.read_chunks() if status and length is None else self.answers.read(length or 0)
         if b" 200 " not in status:
             raise ConnectionError(f"the member answered {status + body!r}")
         return body
+
+    def read_chunks(self) -> bytes:
+        body = b""
+        while size := int(self.answers.readline().strip() or b"0", 16):
+            body += self.answers.read(size + 2)[:size]
+        self.answers.readline()
+        return body
+
+
+class EtcdMembers(Members):
+    """The `etcd` on PATH with its default settings, for the benchmark."""
+
+    def command(self, member: int) -> list[str]:
+        founders = ",".join(f"n{one}=http://{self.peers[one]}" for one in self.all)
+        client, peer = f"http://127.0.0.1:{self.ports[member]}", f"http://{self.peers[member]}"
+        flags = (
+            f"--name=n{member} --initial-cluster={founders} --log-level=error "
+            f"--listen-client-urls={client} --advertise-client-urls={client} "
+            f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
+        )
+        return ["etcd", *flags.split(), f"--data-dir={self.data(member)}"]
+
+    def until_caught_up(self, member: int) -> None:
+        """etcd's readiness includes a fresh read."""
+        until("the member is back", lambda: self.request(member, "GET", "/readyz")[0] == 200)
+
+
+SERVERS = {"ringfence": Members, "etcd": EtcdMembers}
 
 
 class Cluster:
     """Three members, which clients reach directly. It counts the terms that have had a leader."""
 
-    def __init__(self, directory: Path, cleanups: ExitStack) -> None:
-        self.members = Members(directory, 3, cleanups)
+    def __init__(self, directory: Path, cleanups: ExitStack, servers: str) -> None:
+        self.members = SERVERS[servers](directory, 3, cleanups)
         self.members.proxy.addresses = self.members.endpoints.split(",")
         self.cleanups = cleanups
         self.serving: set[int] = set()
         self.leaders: dict[int, int] = {}
         # The members' addresses for each protocol that has a port of its own.
         self.addresses: dict[str, list[str]] = {}
+        self.create_timeout_s = 10.0
 
     def listen_for(self, protocol: str) -> None:
         addresses = [f"127.0.0.1:{reserve_port(self.cleanups)}" for _ in self.members.all]
@@ -100,10 +129,12 @@ class Cluster:
             return dict(json.loads(gateway.receive()))
         return None
 
-    def call(self, path: str, request: Json) -> Json:
+    def call(self, path: str, request: Json, timeout_s: float = 10) -> Json:
         """Repeats a request through an election."""
         members = itertools.cycle(sorted(self.serving))
-        return until(f"{path} has an answer", lambda: self.ask(next(members), path, request, 10))
+        return until(
+            f"{path} has an answer", lambda: self.ask(next(members), path, request, timeout_s)
+        )
 
     def find_leader(self) -> bool:
         """Returns whether the leader of the newest term still leads."""
@@ -143,7 +174,7 @@ class Cluster:
         """Creates keys in one revision, exactly once, and returns the revision."""
         first = {"key": encoded(keys[0])}
         is_new = first | {"target": "CREATE", "create_revision": 0}
-        self.call("kv/txn", txn(keys) | {"compare": [is_new]})
+        self.call("kv/txn", txn(keys) | {"compare": [is_new]}, self.create_timeout_s)
         return int(self.call("kv/range", first)["kvs"][0]["create_revision"])
 
     def count(self, folder: str) -> int:

@@ -21,6 +21,7 @@ BENCHMARK_MODULES = [
     "distance_targets",
     "full_run",
     "plain",
+    "storm",
     "systems/as_etcd",
     "systems/as_zookeeper",
     "systems/jars",

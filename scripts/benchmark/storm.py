@@ -1,0 +1,44 @@
+"""The failover at scale: `scripts/torture --failover` on Ringfence and etcd, and its table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from statistics import median
+from typing import Any
+
+from .comparison import best
+from .systems import TITLES
+
+KILLS = 3
+INTRODUCTION = (
+    "At scale, etcd's Go client holds 20 000 locks, each with a lease of 10 s, and 10 000 watches "
+    "beside a million keys ([method](testing.md#torture)). After each kill, 1000 watched keys "
+    "change, and an unanswered write is repeated after 0.25 s. Times are medians, and CPU time "
+    "covers the survivors' next 11 s."
+)
+HEAD = ["", "locks lost", "watches wrong", "all changes seen, s", "CPU s", "times"]
+
+
+def command(system: str, quick: bool) -> list[str]:
+    """Only kills are compared. Under a frozen leader, the client's choice of member decides."""
+    size = ["--kills=1", "--scale=0.01"] if quick else [f"--kills={KILLS}"]
+    return ["scripts/torture", "--failover", "--holder=etcd", f"--servers={system}", *size]
+
+
+def figures(output: str) -> dict[str, Any]:
+    """Returns one system of the results' part `storm`. Lost locks are a result, not a failure."""
+    [report] = json.loads(output)
+    if not report["finished"]:
+        raise RuntimeError(report["failures"][-1])
+    return {"kills": list(report["faults"].values()), **report["losses"]["etcd"]}
+
+
+def rows(systems: dict[str, Any]) -> Iterator[list[str]]:
+    times = [
+        best([median(kill[key] for kill in of["kills"]) for of in systems.values()], more=False)
+        for key in ("caught_up_s", "survivors_cpu_s")
+    ]
+    for (name, of), *medians in zip(systems.items(), *times, strict=True):
+        lost = max(of["locks_lost_by_client"], of["locks_lost_by_cluster"])
+        yield [TITLES[name], str(lost), str(of["watches_wrong"]), *medians, str(len(of["kills"]))]
