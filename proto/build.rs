@@ -33,5 +33,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;
-    Ok(())
+    let api = out.join("ringfence.v1.rs");
+    let code = with_default_body(&fs::read_to_string(&api)?, "hold").ok_or("no server trait has `hold`")?;
+    Ok(fs::write(api, code)?)
+}
+
+/// Makes a method of a server trait optional, so that earlier implementations still compile. tonic's
+/// own option for that would change the streaming methods' types.
+fn with_default_body(code: &str, method: &str) -> Option<String> {
+    let declaration = code.find(&format!("  async fn {method}("))?;
+    let (before, after) = code.split_at(declaration + code[declaration..].find(';')?);
+    Some(format!("{before} {{ drop(request); Err(tonic::Status::unimplemented({method:?})) }}{}", &after[1..]))
 }
