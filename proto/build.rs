@@ -38,8 +38,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(fs::write(api, code)?)
 }
 
-/// Makes a method of a server trait optional, so that earlier implementations still compile. tonic's
-/// own option for that would change the streaming methods' types.
+/// Makes a method of a server trait optional, so that earlier implementations still compile.
+/// tonic's own option for that would change the streaming methods' types.
 fn with_default_body(code: &str, method: &str) -> Option<String> {
     let declaration = code.find(&format!("  async fn {method}("))?;
     let (before, after) = code.split_at(declaration + code[declaration..].find(';')?);
