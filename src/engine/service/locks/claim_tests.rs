@@ -81,10 +81,11 @@ fn claim(session: u64, attempt: u64) -> Claim {
     Claim { attempt, ..Claim::new(NAME, SessionId(session)) }
 }
 
-#[tokio::test]
+// With a real clock, the wait could end before the claim is proposed.
+#[tokio::test(start_paused = true)]
 async fn a_wait_that_times_out_withdraws_its_claim() {
     let held = HeldLock::new();
-    let ended = held.service.claim(claim(2, 1), Some(Duration::from_millis(1))).await;
+    let ended = held.service.claim(claim(2, 1), Some(Duration::from_secs(1))).await;
     assert_eq!(ended.unwrap_err(), ServiceError::WaitTimeout);
     until("the claim is withdrawn", || held.withdrawals() == 1 && held.waiting() == 0).await;
     assert_eq!(held.claims(), 2);
