@@ -100,7 +100,7 @@ def parts(everything: dict) -> Iterator[str]:
     if everything["failover"]:
         yield "## When the leader is lost"
         yield (
-            f"Median / longest interruption in ms, observed for {everything['run'].get('failover_s', LOOK_S)} s each time. The leader "
+            f"Median / longest interruption in ms, observed for {everything['run'].get('failover_s', LOOK_S)} s each time, which caps it. The leader "
             "is killed unless stated; “partition” cuts it off from members, but not from clients. "
             "“Tight” means the shortest timeouts that cause no false elections on one machine."
         )

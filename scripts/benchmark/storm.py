@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from statistics import median
 from typing import Any
 
-from .comparison import best
+from .charts import number
 from .systems import TITLES
 
 KILLS = 3
 INTRODUCTION = (
     "At scale, etcd's Go client holds 20 000 locks, each with a lease of 10 s, and 10 000 watches "
     "beside a million keys ([method](testing.md#torture)). After each kill, 1000 watched keys "
-    "change, and an unanswered write is repeated after 0.25 s. Times are medians, and CPU time "
-    "covers the survivors' next 11 s."
+    "change, and an unanswered write is repeated after 0.25 s. Times are median / longest, and CPU "
+    "time covers the survivors' next 11 s. Losses are totals of all kills."
 )
 HEAD = ["", "locks lost", "watches wrong", "all changes seen, s", "CPU s", "times"]
 
@@ -35,10 +35,8 @@ def figures(output: str) -> dict[str, Any]:
 
 
 def rows(systems: dict[str, Any]) -> Iterator[list[str]]:
-    times = [
-        best([median(kill[key] for kill in of["kills"]) for of in systems.values()], more=False)
-        for key in ("caught_up_s", "survivors_cpu_s")
-    ]
-    for (name, of), *medians in zip(systems.items(), *times, strict=True):
+    for name, of in systems.items():
+        times = ([kill[key] for kill in of["kills"]] for key in ("caught_up_s", "survivors_cpu_s"))
+        spans = [f"{number(median(one))} / {number(max(one))}" for one in times]
         lost = max(of["locks_lost_by_client"], of["locks_lost_by_cluster"])
-        yield [TITLES[name], str(lost), str(of["watches_wrong"]), *medians, str(len(of["kills"]))]
+        yield [TITLES[name], str(lost), str(of["watches_wrong"]), *spans, str(len(of["kills"]))]
