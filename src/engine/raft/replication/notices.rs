@@ -69,7 +69,7 @@ impl Notices {
         stream::poll_fn(move |context| {
             if let Some((vote, last)) = sent.filter(|(_, last)| told < Some(*last))
                 && let Some(leader) = leader.get().filter(|leader| leader.table.lock().gains_from_notices(to))
-                && in_flight.upgrade().is_some_and(|in_flight| in_flight.bytes() <= BYTES_AHEAD_MAX)
+                && in_flight.upgrade().is_some_and(|in_flight| has_room_for_notice(&in_flight))
             {
                 let syncs =
                     syncs.get_or_insert_with(|| stream::unfold(leader.flushed.clone(), next_sync).fuse().boxed());
@@ -118,6 +118,10 @@ impl Leader {
     }
 }
 
+fn has_room_for_notice(in_flight: &InFlight) -> bool {
+    in_flight.bytes() <= BYTES_AHEAD_MAX
+}
+
 /// Whether these two members are voters and a majority, outside a joint configuration.
 fn are_majority(members: &Membership, pair: [u64; 2]) -> bool {
     let (pair, sets) = (BTreeSet::from(pair), members.get_joint_config());
@@ -133,6 +137,16 @@ mod tests {
 
     use super::*;
     use crate::types::Addresses;
+
+    #[test]
+    fn no_notice_follows_a_large_unanswered_request() {
+        let in_flight = InFlight::default();
+        in_flight.add_notice(2, None);
+        assert!(has_room_for_notice(&in_flight));
+        in_flight.add(BYTES_AHEAD_MAX + 1);
+        assert!(in_flight.settle() && !has_room_for_notice(&in_flight));
+        assert!(!in_flight.settle() && has_room_for_notice(&in_flight));
+    }
 
     #[test]
     fn only_two_voters_of_at_most_three_are_a_majority() {
