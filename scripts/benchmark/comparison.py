@@ -91,10 +91,16 @@ WAITS = ["write_ms", "grant_ms", "event_ms"]
 WAIT_HEAD = ["", "a write", "a lock granted", "a change seen", "times"]
 
 
+def span(times: list[dict], key: str) -> str:
+    """Returns the median and the largest value of one figure."""
+    values = [time[key] for time in times]
+    return f"{number(median(values))} / {number(max(values))}"
+
+
 def waits(results: dict) -> Iterator[list[str]]:
     """How long clients went without, each time that the leader was lost: the median, and the longest."""
     for one, times in results["failover"].items():
-        spans = [f"{number(median(time[key] for time in times))} / {number(max(time[key] for time in times))}" for key in WAITS]
+        spans = [span(times, key) for key in WAITS]
         yield [label(one), *spans, str(len(times))]
 
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from statistics import median
 from typing import Any
 
-from .charts import number
+from .comparison import span
 from .systems import TITLES
 
 KILLS = 3
@@ -36,7 +35,6 @@ def figures(output: str) -> dict[str, Any]:
 
 def rows(systems: dict[str, Any]) -> Iterator[list[str]]:
     for name, of in systems.items():
-        times = ([kill[key] for kill in of["kills"]] for key in ("caught_up_s", "survivors_cpu_s"))
-        spans = [f"{number(median(one))} / {number(max(one))}" for one in times]
+        spans = [span(of["kills"], key) for key in ("caught_up_s", "survivors_cpu_s")]
         lost = max(of["locks_lost_by_client"], of["locks_lost_by_cluster"])
         yield [TITLES[name], str(lost), str(of["watches_wrong"]), *spans, str(len(of["kills"]))]
