@@ -81,11 +81,11 @@ async fn without_a_majority_that_agrees_all_keep_voting() {
     stop_all(nodes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() {
-    let (plan, aside) = (Plan::on_sled(3), tempfile::tempdir().unwrap());
+/// Makes a majority lose five writes. Returns it, and the id of the stopped member that has them.
+async fn lose_writes(plan: &Plan) -> (Vec<Running>, u64) {
+    let aside = tempfile::tempdir().unwrap();
     let (mut nodes, copy) = (plan.start_settled().await, aside.path().join("copy"));
-    let rolled_back = copy_a_follower(&plan, &mut nodes, &copy).await;
+    let rolled_back = copy_a_follower(plan, &mut nodes, &copy).await;
     let late = nodes.remove(usize::from(nodes[0].node.leadership().is_me));
     let (late_id, keeper) = (late.id(), nodes[0].id());
     kill(late).await;
@@ -95,13 +95,41 @@ async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() 
     for running in nodes {
         kill(running).await;
     }
+    (vec![roll_back(plan, rolled_back, &copy).await, plan.start(late_id).await], keeper)
+}
 
-    let nodes = vec![roll_back(&plan, rolled_back, &copy).await, plan.start(late_id).await];
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_another_history_is_quarantined_although_the_majority_has_dropped_its_old_hashes() {
+    let plan = Plan::on_sled(3);
+    let (nodes, keeper) = lose_writes(&plan).await;
+    for _ in 0..30 {
+        put_everywhere(&nodes, "instead", "1").await;
+    }
+    // A member that starts from a snapshot has no earlier hashes.
+    let mut restarted = Vec::new();
+    for running in nodes {
+        let id = running.id();
+        running.node.snapshot().await;
+        until("the snapshot", || running.node.status().snapshot >= 30).await;
+        kill(running).await;
+        restarted.push(plan.start(id).await);
+    }
+    put_everywhere(&restarted, "restarted", "1").await;
+
+    let keeper = plan.start(keeper).await;
+    quarantined(&keeper).await;
+    put_everywhere(&restarted, "later", "1").await;
+    stop_all(restarted.into_iter().chain([keeper])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() {
+    let plan = Plan::on_sled(3);
+    let (mut nodes, keeper) = lose_writes(&plan).await;
     same_everywhere(&nodes, propose(&nodes, vec![put("instead", "1")]).await).await;
 
     // Run only the leader and `keeper`, which still has the lost write. A new write must not
     // commit, because `keeper` must not acknowledge entries that it doesn't store.
-    let mut nodes = nodes;
     let away = nodes.remove(1 - leader(&nodes).await);
     let away_id = away.id();
     kill(away).await;

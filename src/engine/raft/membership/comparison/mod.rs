@@ -181,27 +181,29 @@ impl Comparison {
             return;
         }
         let view = self.view();
-        let (mut findings, mut agreeing) = (BTreeMap::new(), BTreeSet::from([own]));
+        let (mut findings, mut agreeing, mut running) = (BTreeMap::new(), BTreeSet::from([own]), BTreeSet::new());
         let mut answers = self.ask(&view, view.others.keys().copied(), applied);
         while let Some((id, answer)) = answers.next().await {
-            let Some(finding) = answer.and_then(|answer| self.finding(&answer)) else { continue };
+            let Some(answer) = answer else { continue };
+            running.insert(id);
+            let Some(finding) = self.finding(&answer) else { continue };
             findings.insert(id, finding);
             agreeing.extend(matches!(finding, Finding::Same(_)).then_some(id));
             if let Some(majority) = self.outvoted_by(&view, &findings, applied).await {
                 return self.quarantine(&named(&majority)).await;
             }
             if view.leader == Some(id) {
-                // Two logs can differ only in entries that leave the state unchanged. The hashes
-                // are then equal, but this member can never accept the leader's entries.
-                if matches!(finding, Finding::Same(_)) && self.parts.admission.foreign_history.is_committed() {
-                    return self.quarantine("the majority").await;
-                }
                 self.note_leader(id, finding).await;
             }
             let leader_agrees = view.leader.is_none_or(|leader| agreeing.contains(&leader));
             if is_urgent && leader_agrees && has_majorities(&agreeing, &view.voters) {
                 break;
             }
+        }
+        // This member can never accept the majority's entries, but the hashes may not show that:
+        // the entries may leave the state unchanged, or the others may have dropped the old hashes.
+        if self.parts.admission.foreign_history.is_committed() && has_majorities(&running, &view.voters) {
+            return self.quarantine("the majority").await;
         }
         // If this member is the leader, it can't differ from the leader, so clear that alarm. A
         // follower with a different state raises its own alarm.
