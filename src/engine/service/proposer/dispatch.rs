@@ -1,9 +1,9 @@
 //! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
 //! Each lane has one task, which starts its batches in order and doesn't wait for their answers.
-//! Writes share a batch only while the [pace](crate::limits::pace) or the window holds them back.
-//! After a leader change, the lane starts afresh, and only the batches in flight wait for the old
-//! leader.
+//! Writes share a batch if they arrive together, or while the [pace](crate::limits::pace) or the
+//! window holds them back. After a leader change, the lane starts afresh, and only the batches in
+//! flight wait for the old leader.
 
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
@@ -11,7 +11,10 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use ringfence_consensus::{Consensus, Leadership, Ticket};
 use ringfence_core::Request;
 use ringfence_metrics::WRITE_QUEUE;
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep_until},
+};
 
 use super::{
     batch::{Way, answer_all, carry},
@@ -140,7 +143,8 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
                     false => retry_at = Instant::now() + BACK_OFF,
                 }
             }
-            () = queue.changed() => {}
+            // tokio runs a woken task next, so the first write of a burst would leave alone.
+            () = queue.changed() => yield_now().await,
             () = clock_started => {}
             () = async { sleep_until(wake_at.unwrap_or(now)).await }, if wake_at.is_some() => {}
         }

@@ -82,6 +82,23 @@ async fn writes_that_arrive_together_share_a_batch() {
     assert!(batches.len() <= 2, "{batches:?}");
 }
 
+/// Only the server's multi-threaded scheduler runs a woken task ahead of the others.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_idle_lane_takes_a_burst_of_writes_together() {
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.done(put("first")).await;
+    // The only worker spawns all writers before any of them runs.
+    let burst = tokio::spawn(async move {
+        for answer in join_all((0..10).map(|_| cluster.spawn(put("a")))).await {
+            answer.unwrap().unwrap().unwrap();
+        }
+        cluster.fake.batches().split_off(1)
+    });
+    let batches = burst.await.unwrap();
+    // The scheduler's periodic poll for I/O can split the burst once.
+    assert!(batches.len() <= 2, "{batches:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn writes_and_reads_do_not_wait_for_earlier_answers() {
     for leadership in [ME, OTHER] {
