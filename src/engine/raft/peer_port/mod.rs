@@ -2,6 +2,7 @@
 
 pub mod early_commit;
 pub mod listen;
+mod merge;
 pub mod service;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;

@@ -10,7 +10,7 @@ use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
 use ringfence_proto::{peer as pb, storage};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::early_commit::EarlyCommit;
+use super::{early_commit::EarlyCommit, merge::Merger};
 use crate::{
     codec::{self, DecodeError},
     leadership::dead_leader::DeadLeaderDetector,
@@ -132,14 +132,20 @@ impl PeerService {
             }
             Ok(request)
         };
-        let requests = until_refused(messages, convert, refusal);
+        let merger = Merger::default();
+        let requests = merger.clone().merge(until_refused(messages, convert, refusal));
         let parts = self.parts.clone();
         let answers = self.parts.raft.stream_append(requests).inspect(move |answer| {
             if let Ok(Ok(Some(acknowledged))) = answer {
                 early.synced(&parts, *acknowledged);
             }
         });
-        let answers = answers.map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
+        let answers = answers.flat_map(move |answer| {
+            futures::stream::iter(match answer {
+                Ok(answer) => merger.split(answer).iter().map(convert::stream_response_to).map(Ok).collect(),
+                Err(fatal) => vec![Err(unavailable(fatal))],
+            })
+        });
         let last_word = futures::stream::once(async move { refused.lock().take() });
         let answers = answers.chain(last_word.filter_map(|refused| async move { refused.map(Err) }));
         let stopping = self.parts.stopping.clone();
