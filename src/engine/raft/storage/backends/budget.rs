@@ -11,6 +11,10 @@
 //! for the padding at a segment's end, and for a split whose changes were charged before the last
 //! sync. So the writes between two syncs total at most one segment's length, and touch at most two
 //! segments.
+//!
+//! After one large record, that estimate is far too high for small ones, and a slow disk can't
+//! afford the extra syncs. So the bytes that sled has really written [replace](Budget::correct) the
+//! estimate whenever it runs out. The margin then covers a split that was charged before that.
 
 use std::collections::VecDeque;
 
@@ -51,11 +55,24 @@ impl Budget {
     /// making the change. In that case the budget is reset, and the change is charged to the new
     /// budget.
     pub fn spend(&mut self, bytes: usize) -> bool {
-        let largest = self.largest.front().map_or(0, |(_, size)| *size);
-        let cost = bytes + CHUNKS_REWRITTEN * largest + OVERHEAD_BYTES;
-        let fits = self.spent + cost <= self.bytes_max;
-        self.spent = if fits { self.spent + cost } else { cost };
+        let fits = self.covers(bytes);
+        self.spent = self.cost(bytes) + if fits { self.spent } else { 0 };
         fits
+    }
+
+    /// Whether a change of `bytes` fits before the next sync.
+    pub fn covers(&self, bytes: usize) -> bool {
+        self.spent + self.cost(bytes) <= self.bytes_max
+    }
+
+    /// Replaces the estimate by the bytes that sled has written since the last sync.
+    pub fn correct(&mut self, written: usize) {
+        self.spent = written;
+    }
+
+    fn cost(&self, bytes: usize) -> usize {
+        let largest = self.largest.front().map_or(0, |(_, size)| *size);
+        bytes + CHUNKS_REWRITTEN * largest + OVERHEAD_BYTES
     }
 
     /// Resets the budget after a sync.

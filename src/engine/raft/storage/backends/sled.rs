@@ -340,7 +340,11 @@ impl Database {
         if !self.in_batch {
             self.begin_batch()?;
         }
-        if !self.budget.spend(value.map_or(0, <[u8]>::len)) && kept(Rule::Bounded) {
+        let bytes = value.map_or(0, <[u8]>::len);
+        if !self.budget.covers(bytes) {
+            self.budget.correct(self.unsynced_bytes()?);
+        }
+        if !self.budget.spend(bytes) && kept(Rule::Bounded) {
             self.sync()?;
         }
         let tree = match tree {
@@ -371,6 +375,15 @@ impl Database {
     /// The total number of bytes that sled has ever written to its internal log.
     fn position(&self) -> i64 {
         self.db.context.pagecache.log.stable_offset()
+    }
+
+    /// The bytes that sled has added to its internal log since the last sync. sled reveals its
+    /// position only in a reservation, and its recovery skips a cancelled one. A flush would reveal
+    /// it too, but the next segment's header would then declare unsynced data durable.
+    fn unsynced_bytes(&self) -> io::Result<usize> {
+        let log = &self.db.context.pagecache.log;
+        let (position, _) = log.reserve(sled::LogKind::Link, 0, &0_u8, &sled::pin())?.abort()?;
+        usize::try_from(position - self.synced_to).map_err(io::Error::other)
     }
 
     fn sync_file(&self) -> io::Result<()> {

@@ -112,6 +112,22 @@ fn a_batch_of_four_large_values_takes_one_sync() {
 }
 
 #[test]
+fn a_thousand_small_records_take_one_sync_even_after_a_large_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    let synced_to = database.synced_to;
+    append(&mut database, 0, CHUNK_BYTES);
+    (1..=1000).for_each(|index| append(&mut database, index, 100));
+    assert_eq!(database.synced_to, synced_to, "the batch was synced before its end");
+    (1001..=10_000).for_each(|index| append(&mut database, index, 100));
+    assert_ne!(database.synced_to, synced_to, "rule 5 still bounds a batch");
+    database.end_batch().unwrap();
+    let digest = database.digest;
+    drop(database);
+    assert_eq!(open(directory.path()).digest, digest);
+}
+
+#[test]
 fn a_database_without_its_segment_size_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     append(&mut open(directory.path()), 1, 10);
