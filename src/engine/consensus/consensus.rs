@@ -67,6 +67,12 @@ pub trait Consensus: Send + Sync + 'static {
     /// completes. Cancel safe.
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership;
 
+    /// Whether this leader can't commit, or couldn't a moment ago. That time must not count against
+    /// leases, because their renewals wait.
+    fn commits_stall(&self) -> bool {
+        false
+    }
+
     /// Whether this member currently takes no part in Raft, because the cluster isn't bootstrapped
     /// yet or the member lost its disk.
     fn is_apart(&self) -> bool {

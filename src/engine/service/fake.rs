@@ -34,6 +34,7 @@ pub const PLENTY: usize = 1 << 20;
 pub struct Fake {
     pub replica: Arc<Replica>,
     pub leadership: Mutex<Leadership>,
+    pub commits_stall: Mutex<bool>,
     pub changed: Notify,
     /// The errors that the next proposals return. If the flag is set, the proposal is applied
     /// before it fails.
@@ -94,6 +95,10 @@ impl Consensus for Fake {
             std::future::pending::<()>().await;
         }
         Ok(self.replica.applied())
+    }
+
+    fn commits_stall(&self) -> bool {
+        *self.commits_stall.lock()
     }
 
     fn leadership(&self) -> Leadership {
@@ -162,6 +167,7 @@ pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> Fak
     let fake = Arc::new(Fake {
         replica: Replica::new(),
         leadership: Mutex::new(leadership),
+        commits_stall: Mutex::default(),
         changed: Notify::new(),
         failures: Mutex::default(),
         forward_failures: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -127,6 +127,7 @@ impl Driver {
             log_contact(decisions.contact);
             self.eligibility.set_contact(decisions.contact);
         }
+        self.eligibility.stops_clock.store(decisions.stops_clock, Ordering::Relaxed);
         self.isolate(decisions.isolation);
         if decisions.falls_silent != before.falls_silent {
             let traffic = self.administrator.pool.traffic();

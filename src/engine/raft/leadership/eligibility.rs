@@ -4,7 +4,10 @@
 //! If this member is Raft's leader but isn't eligible, the server doesn't treat it as leader. The
 //! cluster's clock then stops, so that no session expires because of a disk or network fault.
 
-use std::{pin::pin, sync::Arc};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use futures::future::select;
 use parking_lot::Mutex;
@@ -27,6 +30,8 @@ pub struct Eligibility {
     stall: Arc<Stall>,
     pub heard: LeaderContact,
     pub table: Arc<Mutex<Table>>,
+    /// The policy's decision that time doesn't count against leases now.
+    pub stops_clock: AtomicBool,
     contact: Mutex<Contact>,
     contact_changed: Notify,
     /// Whether elections wait for [`Eligibility::allow_elections`]. The lock is held while enabling
@@ -37,8 +42,8 @@ pub struct Eligibility {
 impl Eligibility {
     pub fn new(raft: Raft, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
         let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
-        let (heard, contact, contact_changed) = Default::default();
-        Self { raft, free_space, stall, heard, table, contact, contact_changed, postponed }
+        let (heard, stops_clock, contact, contact_changed) = Default::default();
+        Self { raft, free_space, stall, heard, table, stops_clock, contact, contact_changed, postponed }
     }
 
     pub fn disk(&self) -> Disk {

@@ -1,6 +1,6 @@
 //! Implements the service's `Consensus` and `Membership` interfaces for a node.
 
-use std::{collections::BTreeMap, future::Future, time::Duration};
+use std::{collections::BTreeMap, future::Future, sync::atomic::Ordering, time::Duration};
 
 use openraft::{
     ServerState,
@@ -136,6 +136,10 @@ impl Consensus for Node {
 
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
         self.parts.eligibility.until(|| Some(self.leadership()).filter(|now| now != seen)).await
+    }
+
+    fn commits_stall(&self) -> bool {
+        self.parts.eligibility.stops_clock.load(Ordering::Relaxed)
     }
 
     fn is_apart(&self) -> bool {

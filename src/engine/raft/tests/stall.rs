@@ -114,13 +114,15 @@ async fn a_write_waits_for_the_disks_of_a_majority_that_follows() {
     others.iter().for_each(|other| plan.disks.disk(*other).hold_syncs(true));
     let written = tokio::spawn(put_at(leads.clone(), "b"));
     until("both disks stall", || others.iter().all(|other| of(&nodes, *other).node.status().disk_stalled)).await;
+    until("the lease clock stops", || leads.commits_stall()).await;
     // Wait longer than the leader needs to find out whether any member follows it.
     tokio::time::sleep(Duration::from_millis(plan.settings(1).election_timeout_ms_max)).await;
     let seen = leads.leadership();
-    assert!(!seen.cut_off && !written.is_finished(), "{seen:?}");
+    assert!(leads.commits_stall() && !seen.cut_off && !written.is_finished(), "{seen:?}");
 
     others.iter().for_each(|other| plan.disks.disk(*other).hold_syncs(false));
     let index = written.await.unwrap().expect("it is known to be done").index;
+    until("the lease clock runs again", || !leads.commits_stall()).await;
     same_everywhere(&nodes, index).await;
     stop_all(nodes).await;
 }

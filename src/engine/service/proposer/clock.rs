@@ -10,6 +10,8 @@
 //! That threshold, a quarter of a second, is well above a busy machine's scheduling delays, so the
 //! clock doesn't fall behind under load. It is also half of the shortest TTL, so a pause alone
 //! never expires a session.
+//!
+//! The same task [stops](Clock::set_stopped) the clock while the leader's commits stall.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,6 +34,7 @@ struct Reading {
     at: Duration,
     last_read: Instant,
     paused: Duration,
+    is_stopped: bool,
 }
 
 impl Clock {
@@ -44,6 +47,7 @@ impl Clock {
                 at: Duration::from_millis(state_ms),
                 last_read: now,
                 paused: Duration::ZERO,
+                is_stopped: false,
             }),
         }
     }
@@ -63,6 +67,12 @@ impl Clock {
         self.reading.lock().paused
     }
 
+    /// Reads the clock, and then stops or starts it. Returns whether it was stopped before.
+    pub fn set_stopped(&self, is_stopped: bool) -> bool {
+        self.now_ms();
+        std::mem::replace(&mut self.reading.lock().is_stopped, is_stopped)
+    }
+
     fn read_at(&self, now: Instant) -> u64 {
         let mut reading = self.reading.lock();
         let gap = now.saturating_duration_since(reading.last_read);
@@ -71,7 +81,9 @@ impl Clock {
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
         #[cfg(madsim)]
         let counted = if ringfence_probes::plant!(PauseCounted) { gap } else { counted };
-        reading.at += counted;
+        if !reading.is_stopped {
+            reading.at += counted;
+        }
         reading.paused += gap - counted;
         // Never go backwards: concurrent callers may get the lock in a different order from the one
         // in which they read the time.

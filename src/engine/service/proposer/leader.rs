@@ -57,7 +57,7 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
     inner.set_clock(Some(clock.clone()));
     tokio::select! {
         biased;
-        () = pulse(&clock) => {}
+        () = pulse(node, &clock) => {}
         () = ticks(inner, node, &clock) => {}
     }
 }
@@ -101,12 +101,18 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
     }
 }
 
-/// Reads the clock regularly, to detect pauses of this process. Never returns.
-async fn pulse(clock: &Clock) {
+/// Reads the clock regularly, to detect pauses of this process, and stops it while commits stall.
+/// Never returns.
+async fn pulse(node: &Arc<dyn Consensus>, clock: &Clock) {
     let mut paused = clock.paused();
     loop {
         sleep(PULSE).await;
-        clock.now_ms();
+        let commits_stall = node.commits_stall();
+        match (clock.set_stopped(commits_stall), commits_stall) {
+            (false, true) => tracing::warn!("an entry's commit is overdue; time stops counting against sessions' TTLs"),
+            (true, false) => tracing::info!("time counts against sessions' TTLs again"),
+            _ => {}
+        }
         let total = clock.paused();
         if total > paused {
             #[cfg(madsim)]

@@ -68,3 +68,13 @@ async fn ten_thousand_sessions_make_two_entries_a_second() {
     let entries = renewed(&cluster).len();
     assert!(entries <= 21, "{entries} entries in ten seconds");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_of_commits_does_not_count_against_a_session() {
+    let cluster = with_sessions(1, PLENTY);
+    for (commits_stall, ttl_ms) in [(true, Some(60_000)), (false, None)] {
+        *cluster.fake.commits_stall.lock() = commits_stall;
+        sleep(Duration::from_secs(61)).await;
+        assert_eq!(cluster.proposer.renew(vec![SessionId(1)], 0).await, Ok(Ok(vec![ttl_ms])));
+    }
+}

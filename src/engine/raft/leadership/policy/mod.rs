@@ -1,15 +1,17 @@
 //! Decides everything about this member's leadership, from its own state and the table of peers.
 //!
-//! [`Policy::step`] is pure: it reads no clock, sends nothing, and waits for nothing. It asks three
+//! [`Policy::step`] is pure: it reads no clock, sends nothing, and waits for nothing. It asks four
 //! questions, each in a file of its own:
 //!
 //! - [`leading`]: does a majority answer this leader, and should the leader fall silent?
 //! - [`handover`]: should another voter lead instead?
+//! - [`lease_clock`]: can renewals commit, so that time counts against leases?
 //! - [`following`]: is this follower cut off, or does it merely wait for an election?
 
 mod following;
 mod handover;
 mod leading;
+mod lease_clock;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -17,7 +19,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 pub use self::step::{Contact, Decisions, Disk, Own, fit_to_lead};
-use self::{following::Following, handover::Handover, leading::Leading, step::Step};
+use self::{following::Following, handover::Handover, leading::Leading, lease_clock::LeaseClock, step::Step};
 use super::{table::Table, timeouts::Timeouts};
 
 /// The memory that the policy keeps between steps.
@@ -26,6 +28,7 @@ pub struct Policy {
     stepped: Instant,
     leading: Leading,
     handover: Handover,
+    lease_clock: LeaseClock,
     following: Following,
     /// The last applied entry, and the time for which later ones have waited.
     applied: (u64, Duration),
@@ -40,6 +43,7 @@ impl Policy {
             stepped: now,
             leading: Leading::default(),
             handover: Handover::default(),
+            lease_clock: LeaseClock::default(),
             following: Following::new(now, &timeouts),
             applied: (0, Duration::ZERO),
             standstill: None,
@@ -53,6 +57,7 @@ impl Policy {
         let (step, mut decisions) = (Step { now, elapsed, own, table, timeouts: &timeouts }, Decisions::default());
         self.leading.step(&step, &mut decisions);
         self.handover.step(&step, &mut decisions);
+        decisions.stops_clock = self.lease_clock.step(&step);
         let leaders_last = self.following.step(&step, &mut decisions);
         let last =
             if step.leads() { Some(own.last).filter(|_| decisions.contact != Contact::Lost) } else { leaders_last };

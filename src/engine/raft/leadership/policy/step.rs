@@ -67,8 +67,8 @@ pub enum Contact {
     /// A majority acknowledges, or this member doesn't lead.
     #[default]
     Answering,
-    /// A majority is still in this leader's term, but acknowledges nothing. Its disks may be slow,
-    /// and no other leader would do better. Requests keep waiting, because they may yet commit.
+    /// A majority is still in this leader's term, but answers no heartbeat, as when its raft waits
+    /// for a disk. No other leader would do better. Requests keep waiting, because they may commit.
     Late,
     /// No majority confirms this leader's term. Requests end at once, so that their clients turn to
     /// other members.
@@ -80,6 +80,8 @@ pub enum Contact {
 pub struct Decisions {
     /// Whether a majority answers this member, if it leads.
     pub contact: Contact,
+    /// Whether the lease clock stands still, although this leader still takes requests.
+    pub stops_clock: bool,
     /// Why this member is cut off, if it follows.
     pub isolation: Option<Isolation>,
     /// This member's last applied entry and the leader's last entry, if it applies nothing.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ringfence_proto::v1::{MemberStatus, PeerLink};
 
-use super::{Decisions, Own, Policy};
+use super::{Contact, Decisions, Own, Policy};
 use crate::{
     leadership::{
         table::{Answer, Table},
@@ -161,6 +161,50 @@ fn a_leader_stays_while_the_snapshot_of_a_needed_member_advances() {
     let mut scene = Scene::new(5, 1);
     scene.append(&[1]);
     assert_eq!(scene.pass_while(4, advance), ["3.125 silent: NoCommits"], "the two are no majority");
+}
+
+/// Returns one character for each tick: `#` if the lease clock stands still.
+fn clock(scene: &mut Scene, seconds: u32, mut each_tick: impl FnMut(&mut Scene)) -> String {
+    let mut ticks = String::new();
+    scene.pass_while(seconds, |scene| {
+        ticks.push(if scene.decided.stops_clock { '#' } else { '.' });
+        each_tick(scene);
+    });
+    ticks
+}
+
+#[test]
+fn the_lease_clock_stands_still_from_an_overdue_commit_until_renewals_have_had_their_turn() {
+    for (voters, synced) in [(1, &[][..]), (3, &[]), (3, &[1]), (3, &[2]), (5, &[1, 2])] {
+        let mut scene = Scene::new(voters, 1);
+        scene.append(synced);
+        assert_eq!(clock(&mut scene, 2, |_| {}), ".....###########");
+        assert_eq!(scene.decided.contact, Contact::Answering, "the leader still serves");
+        scene.own.committed += 1;
+        assert_eq!(clock(&mut scene, 1, |_| {}), "#####...");
+    }
+}
+
+#[test]
+fn the_lease_clock_runs_under_load_and_between_slow_commits() {
+    for (ticks_per_commit, expected) in [(3, "........................"), (8, ".....########........###")] {
+        let mut scene = Scene::new(3, 1);
+        let mut ticks = (0..ticks_per_commit).cycle();
+        scene.own.last = 1000;
+        assert_eq!(clock(&mut scene, 3, |scene| scene.own.committed += u64::from(ticks.next() == Some(0))), expected);
+    }
+}
+
+#[test]
+fn distance_and_a_large_entry_stop_the_lease_clock_only_if_a_disk_stalls() {
+    let mut scene = Scene::new(3, 1);
+    scene.table.rows.get_mut(&2).unwrap().distance = Some(Duration::from_millis(600));
+    scene.append(&[1]);
+    assert!(!clock(&mut scene, 1, |_| {}).contains('#'));
+    scene.own.sending.insert(2, Sending { largest_bytes: MIB, snapshot_bytes: 0 });
+    assert!(!clock(&mut scene, 10, |_| {}).contains('#'));
+    scene.peer(2).0.disk_stalled = true;
+    assert_eq!(clock(&mut scene, 1, |_| {}), ".#######");
 }
 
 #[test]
