@@ -1,7 +1,8 @@
 //! Converts between peer messages and openraft's types.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderResponse, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderError, TransferLeaderResponse,
+    VoteResponse,
 };
 use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligibility, Ineligible, Member, Placement, Ticket};
 use ringfence_proto::{peer as pb, storage};
@@ -70,7 +71,7 @@ pub fn last_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
 
 /// The answer to a single request that the follower has accepted whole.
 pub fn accepted() -> pb::AppendResponse {
-    pb::AppendResponse { result: Some(pb::append_response::Result::Success(storage::Blank {})) }
+    pb::AppendResponse { result: Some(pb::append_response::Result::Success(storage::Blank {})), hint: None }
 }
 
 /// Decodes the answer to a single request. Unlike a stream's answer, it may name no entry.
@@ -84,12 +85,15 @@ pub fn append_response_from(
     use pb::append_response::Result as Message;
     match message.result {
         Some(Message::Success(_)) => Ok(Ok(last_of(request))),
-        Some(Message::Conflict(_)) => Ok(conflict(request.prev_log_id.ok_or(DecodeError::Missing("refused entry"))?)),
+        Some(Message::Conflict(_)) => {
+            let log_id = request.prev_log_id.ok_or(DecodeError::Missing("refused entry"))?;
+            Ok(Err(AppendError::Conflict { log_id, hint: message.hint.map(hint_from) }))
+        }
         _ => stream_response_from(message),
     }
 }
 
-/// The peer protocol carries no hint about the follower's log.
+/// A conflict that says nothing else about the follower's log.
 pub fn conflict(log_id: LogId) -> AppendResult<TypeConfig> {
     Err(AppendError::Conflict { log_id, hint: None })
 }
@@ -101,7 +105,19 @@ pub fn stream_response_to(response: &AppendResult<TypeConfig>) -> pb::AppendResp
         Err(AppendError::Conflict { log_id, .. }) => Message::Conflict(log_id_to(log_id)),
         Err(AppendError::HigherVote(vote)) => Message::HigherVote(vote_to(vote)),
     };
-    pb::AppendResponse { result: Some(result) }
+    let hint = if let Err(AppendError::Conflict { hint, .. }) = response { hint.as_ref().map(hint_to) } else { None };
+    pb::AppendResponse { result: Some(result), hint }
+}
+
+/// Leaves out the changes of leader among the uncommitted entries, which the leader can send again.
+fn hint_to(hint: &ConflictHint<TypeConfig>) -> pb::ConflictHint {
+    pb::ConflictHint { first: hint.log_ids.first().map(log_id_to), last: hint.log_ids.last().map(log_id_to) }
+}
+
+fn hint_from(hint: pb::ConflictHint) -> ConflictHint<TypeConfig> {
+    let mut log_ids: Vec<_> = hint.first.iter().chain(&hint.last).map(log_id_from).collect();
+    log_ids.dedup();
+    ConflictHint::new(log_ids)
 }
 
 /// Decodes a response on the replication stream.
@@ -112,7 +128,9 @@ pub fn stream_response_from(message: &pb::AppendResponse) -> Result<AppendResult
     use pb::append_response::Result as Message;
     Ok(match message.result.as_ref().ok_or(DecodeError::Missing("answer to entries"))? {
         Message::Partial(partial) => Ok(partial.last.as_ref().map(log_id_from)),
-        Message::Conflict(at) => conflict(log_id_from(at)),
+        Message::Conflict(at) => {
+            Err(AppendError::Conflict { log_id: log_id_from(at), hint: message.hint.map(hint_from) })
+        }
         Message::HigherVote(vote) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
         Message::Success(_) => return Err(DecodeError::Missing("place in the answer to entries")),
     })

@@ -24,6 +24,8 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
+#[cfg(madsim)]
+use super::search::Follower as _;
 use super::{heartbeats::Heartbeats, notices::Notices, search::Search};
 use crate::network::{
     append, ask, convert,
