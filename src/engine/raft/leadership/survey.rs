@@ -83,8 +83,13 @@ impl Survey {
                     self.calls.push(status.map(move |answer| (to, Outcome::Status(now, answer))).boxed());
                 }
             }
-            if turn.measured.take_if(|measured| now - *measured >= self.timeouts.measure).is_some() {
-                let link = measure(self.pool.clone(), to, address.to_owned(), self.timeouts.measure);
+            // Only a second lost ping counts, so it follows the first at once.
+            if turn
+                .measured
+                .take_if(|measured| row.large_lost == 1 || now - *measured >= self.timeouts.measure)
+                .is_some()
+            {
+                let link = measure(self.pool.clone(), to, address.to_owned(), self.timeouts);
                 self.calls.push(link.map(move |link| (to, Outcome::Link(link))).boxed());
             }
         }
@@ -123,15 +128,15 @@ async fn status(
     Ok(Box::new(Answer { status, start, priority, asked, arrived: Instant::now() }))
 }
 
-async fn measure(pool: Pool, to: u64, address: String, timeout: Duration) -> Option<(Duration, bool)> {
+async fn measure(pool: Pool, to: u64, address: String, timeouts: Timeouts) -> Option<(Duration, bool)> {
     let (pool, address) = (&pool, address.as_str());
     let round_trip = || async move {
         let began = Instant::now();
-        Runtime::timeout(timeout, ping(pool, to, address, Lane::Urgent, 0)).await.ok()?.ok()?;
+        Runtime::timeout(timeouts.measure, ping(pool, to, address, Lane::Urgent, 0)).await.ok()?.ok()?;
         Some(began.elapsed())
     };
     let first = round_trip().await?;
-    let large = Runtime::timeout(timeout, passes_large(pool, to, address));
+    let large = Runtime::timeout(timeouts.large_ping(first), passes_large(pool, to, address));
     let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.call_client(address, lane).ok());
     let (urgent, forward) = (urgent?, forward?);
     let passes = tokio::join!(large, open_link(&urgent), open_link(&forward)).0.unwrap_or(false);

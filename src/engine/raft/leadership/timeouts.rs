@@ -18,7 +18,7 @@ pub struct Timeouts {
     pub overdue: Duration,
     /// A status request fails after this long.
     pub answer: Duration,
-    /// The pause between two measurements of a link, and the timeout of each ping.
+    /// The pause between two measurements of a link, and the longest timeout of a ping.
     pub measure: Duration,
     /// A follower is cut off once it has seemed so for this long. Less isn't enough, because the
     /// other voters may not have noticed the leader's silence yet.
@@ -38,9 +38,11 @@ pub struct Timeouts {
     pub silent: Duration,
     /// A voter that can serve more members than the leader takes over after this long.
     pub better_linked: Duration,
+    /// Replaces that wait if large messages don't reach the leader, which two pings have shown.
+    pub drops_large: Duration,
     /// A healthy voter with a higher priority takes over after this long.
     pub preferred: Duration,
-    /// Each hand-over doubles the last two times for that voter, until this long has passed.
+    /// Each hand-over doubles the last three times for that voter, until this long has passed.
     pub forgiven: Duration,
 }
 
@@ -63,8 +65,14 @@ impl Timeouts {
             stuck: election * 6,
             silent: election * 8,
             better_linked: Duration::from_millis(2500),
+            drops_large: Duration::from_secs(1),
             preferred: Duration::from_secs(10),
             forgiven: Duration::from_secs(2 * 3600),
         }
+    }
+
+    /// The timeout of a large ping, which may need a new connection and a resent packet.
+    pub fn large_ping(&self, round_trip: Duration) -> Duration {
+        (self.answer + round_trip * 8).min(self.measure)
     }
 }

@@ -4,8 +4,9 @@
 //! best leader is the voter that can serve the most members, and among those the one with the
 //! highest `leader_priority`. One order covers both wishes, so they can't undo each other.
 //!
-//! A member can be served if it and the leader can call each other. Raft needs only the leader's
-//! calls, but followers forward writes and reads over connections of their own.
+//! A member can be served if it and the leader can call each other, with large messages too. Raft
+//! needs only the leader's calls, but followers forward writes and reads over connections of their
+//! own. A member that doesn't answer the leader counts for no voter, because it may be down.
 //!
 //! The leader decides, because it outlives a candidate that keeps crashing.
 
@@ -74,7 +75,11 @@ impl Handover {
         self.handed.retain(|_, (_, last)| now - *last < timeouts.forgiven);
         let times = |it: &Candidate| self.handed.get(&(it.id, it.motive)).map_or(0, |(times, _)| *times);
         let due = self.candidates.iter().rfind(|(it, age)| {
-            let patience = if it.motive == Motive::Preferred { timeouts.preferred } else { timeouts.better_linked };
+            let patience = match it.motive {
+                Motive::Preferred => timeouts.preferred,
+                _ if table.answers().any(|(_, other)| drops_large(&other.status, own.id)) => timeouts.drops_large,
+                _ => timeouts.better_linked,
+            };
             **age >= patience * (1 << times(it))
         });
         if let Some((best, _)) = due {
@@ -87,10 +92,14 @@ impl Handover {
     fn candidate(&self, step: &Step<'_>, id: u64, answer: &Answer) -> Option<Candidate> {
         let (Step { own, table, .. }, Answer { status, priority, start, .. }) = (*step, answer);
         let working = || table.answers().filter(|(_, other)| other.status.waits_for.is_empty());
-        let calls = |from: &MemberStatus, to: u64| !from.unreached.contains(&to);
-        let served_now = 1 + working().filter(|(_, other)| calls(&other.status, own.id)).count();
+        let calls = |from: &MemberStatus, to: u64| !from.unreached.contains(&to) && !drops_large(from, to);
+        let is_linked_to_leader = |id: u64, status: &MemberStatus| {
+            calls(status, own.id) && table.rows.get(&id).is_some_and(|row| !row.drops_large())
+        };
+        let served_now = 1 + working().filter(|(other, it)| is_linked_to_leader(*other, &it.status)).count();
         let linked = working().filter(|(other, it)| calls(&it.status, id) && calls(status, *other));
-        let served: Vec<_> = linked.map(|(other, _)| other).chain(calls(status, own.id).then_some(own.id)).collect();
+        let served: Vec<_> =
+            linked.map(|(other, _)| other).chain(is_linked_to_leader(id, status).then_some(own.id)).collect();
         let is_well = status.not_ready.is_empty() && status.applied_index >= self.committed.0;
         let motive = match served.len() {
             count if count > served_now => Motive::BetterLinked,
@@ -99,8 +108,11 @@ impl Handover {
         };
         let can_lead = step.voters().any(|voter| voter == id)
             && fit_to_lead(status).is_ok()
-            && !status.links.iter().any(|link| link.drops_large)
             && step.is_majority(|voter| served.contains(&voter));
         can_lead.then_some(Candidate { served: served.len(), priority: *priority, id, start: *start, motive })
     }
+}
+
+fn drops_large(from: &MemberStatus, to: u64) -> bool {
+    from.links.iter().any(|link| link.to == to && link.drops_large)
 }

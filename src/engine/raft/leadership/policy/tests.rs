@@ -241,7 +241,30 @@ fn leadership_moves_only_to_a_voter_that_serves_more_members() {
     assert_eq!(moves(&[&[3], &[2]], |_| {}), NOTHING, "followers needn't reach each other");
     assert_eq!(moves(&[&[1]], |_| {}), NOTHING, "the other voter would have no majority");
     assert_eq!(moves(&[&[], &[1]], |second| second.disk_full = true), NOTHING);
-    assert_eq!(moves(&[&[], &[1]], |it| it.links.push(PeerLink { drops_large: true, ..Default::default() })), NOTHING);
+    assert_eq!(moves(&[&[], &[1]], |it| it.links.push(loses_large(3))), NOTHING);
+}
+
+fn loses_large(to: u64) -> PeerLink {
+    PeerLink { to, drops_large: true, ..Default::default() }
+}
+
+#[test]
+fn a_leader_hands_over_if_large_messages_cannot_reach_or_leave_it() {
+    let moves = |voters: u64, is_lost: fn(u64, u64) -> bool| {
+        let mut scene = Scene::new(voters, 1);
+        for id in 2..=voters {
+            let lost = (1..=voters).filter(|to| *to != id && is_lost(id, *to));
+            scene.peer(id as usize).0.links = lost.map(loses_large).collect();
+            scene.table.rows.get_mut(&id).unwrap().large_lost = if is_lost(1, id) { 2 } else { 0 };
+        }
+        scene.pass(3)
+    };
+    assert_eq!(moves(3, |_, to| to == 1), ["1.125 to 3: BetterLinked"]);
+    assert_eq!(moves(3, |from, _| from == 1), ["2.625 to 3: BetterLinked"]);
+    assert_eq!(moves(3, |from, to| from == 1 || to == 1), ["1.125 to 3: BetterLinked"]);
+    assert_eq!(moves(5, |_, to| to == 1 || to == 5), ["1.125 to 4: BetterLinked"]);
+    assert_eq!(moves(3, |from, to| from == 3 || to == 3), NOTHING, "a follower has the wrong MTU");
+    assert_eq!(moves(3, |_, _| true), NOTHING, "no voter would do better");
 }
 
 #[test]
