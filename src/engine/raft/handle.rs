@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use openraft::{ServerState, metrics::RaftDataMetrics};
+use openraft::{RaftState, ServerState, metrics::RaftDataMetrics};
 use openraft_rt::WatchReceiver;
 
 use crate::{
@@ -13,6 +13,17 @@ use crate::{
 
 /// The handle of this member's raft. Clones share one instance.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Reads raft's own state, behind which its metrics may lag; `None` if raft has stopped. Cancel
+/// safe: unlike `with_raft_state`, it logs no error if the caller has given up.
+pub async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+) -> Option<T> {
+    let (answer, answered) = tokio::sync::oneshot::channel();
+    raft.external_request(move |state| drop(answer.send(read(state)))).await.ok()?;
+    answered.await.ok()
+}
 
 /// The newest configuration that this member knows, committed or not.
 pub fn membership(raft: &Raft) -> Arc<StoredMembership> {

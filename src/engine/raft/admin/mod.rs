@@ -21,7 +21,7 @@ use ringfence_replica::Stopping;
 
 use self::newcomer::{check_addresses, expect_itself};
 use super::{
-    handle::{Raft, membership},
+    handle::{Raft, membership, read_state},
     network::pool::Pool,
     runtime::Runtime,
     types::{Addresses, LogId, Payload, StoredMembership, TypeConfig},
@@ -308,8 +308,8 @@ impl Administrator {
             RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => AdminError::Busy,
             error => admin_error(error),
         };
-        let current = self.raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
-        let current = current.map_err(|_| AdminError::Stopped)?;
+        let current = read_state(&self.raft, |state| state.membership_state.effective().clone()).await;
+        let current = current.ok_or(AdminError::Stopped)?;
         let Some(joint) = joint::before(&current, &change)? else {
             let changing = self.raft.change_membership_if(change, false, configuration.map(|at| is_at(Some(at))));
             return changing.await.map(drop).map_err(first_error);

@@ -18,7 +18,7 @@ use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use super::pool::{Lane, Pool};
 use crate::{
     codec,
-    handle::Raft,
+    handle::{Raft, read_state},
     majority::has_majorities,
     runtime::Runtime,
     types::{LogId, StoredMembership, Vote},
@@ -67,7 +67,7 @@ impl Unconfirmed {
         let announced = pool.traffic().announced();
         #[cfg(madsim)]
         let announced = announced.filter(|_| !ringfence_probes::plant!(ReadMissesAnnounced));
-        let state = raft.with_raft_state(move |state| {
+        let state = read_state(raft, move |state| {
             let vote = *state.vote_ref();
             if state.server_state != ServerState::Leader {
                 return Err(ReadIndexError::NotLeader { leader: vote.committed.then_some(vote.leader_id.node_id) });
@@ -80,7 +80,7 @@ impl Unconfirmed {
             };
             Ok(Self { vote, members: state.membership_state.effective().clone(), index })
         });
-        state.await.map_err(|_| ReadIndexError::Stopped)?
+        state.await.ok_or(ReadIndexError::Stopped)?
     }
 
     /// Returns the read index if the vote in a follower's request confirms it.

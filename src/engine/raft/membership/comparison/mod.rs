@@ -35,7 +35,7 @@ use self::verdict::Finding;
 use super::{participation::Stage, parts::Parts, sender_check::Admission};
 use crate::{
     alarms::{alarm, named},
-    handle::leading_term,
+    handle::{leading_term, read_state},
     majority::has_majorities,
     network::{confirmations::Unconfirmed, forward::Forwarder},
     runtime::Runtime,
@@ -160,8 +160,8 @@ impl Comparison {
             return false;
         }
         // Ask raft directly, because the metrics may lag behind the log.
-        let last = raft.with_raft_state(|state| state.log_ids.last().map(|last| last.index)).await;
-        matches!(last, Ok(Some(last)) if last < index)
+        let last = read_state(raft, |state| state.log_ids.last().map(|last| last.index)).await;
+        matches!(last, Some(Some(last)) if last < index)
     }
 
     async fn compare_at(self: Arc<Self>, index: u64) {
