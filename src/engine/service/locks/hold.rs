@@ -4,7 +4,7 @@
 //! proves nothing: an operator can release its claim, and a late call can open it again without the
 //! claim. And a follower relays a renewal's reply before it has applied the entries up to it.
 
-use std::time::Duration;
+use std::{future::poll_fn, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -145,35 +145,61 @@ impl Service {
         let (member, id) = (self.member(), call.session.id);
         self.check_waiter(call).await?;
         let term = self.term_as_leader();
-        let [Some(ttl_ms)] = self.renew(vec![id]).await?[..] else { return Ok(HoldState::SessionEnded) };
+        let [Some(ttl_ms)] = self.renew_holder(call, token).await?[..] else { return Ok(HoldState::SessionEnded) };
         self.apply_renewal(term).await?;
 
         let limits = [call.wait, Interest::current().timeout().map(|timeout| timeout / 2), Some(WAIT_MAX)];
         let wait = limits.into_iter().flatten().fold(Duration::from_millis(ttl_ms) / WAITS_PER_TTL, Duration::min);
-        let (mut signal, mut is_over) = (None, false);
-        loop {
-            let (_, state) = member.replica.state();
-            let Some(view) = claims_of(&state, id).find(|claim| claim.token == token) else {
-                return Ok(state.session_ref(id).map_or(HoldState::SessionEnded, |_| HoldState::Released));
-            };
-            // A waiting call must not keep an old state in memory.
-            drop(state);
-            call.check_claim(&view)?;
-            if is_over || call.was_owner != Some(view.owner) {
-                self.check_waiter(call).await?;
-                return Ok(call.report(&view, ttl_ms));
+        tokio::select! {
+            biased;
+            () = self.news(call, token) => {}
+            () = sleep_until(arrived + wait) => {}
+            () = member.stopping.wait() => {}
+        }
+        let (_, state) = member.replica.state();
+        let Some(view) = claims_of(&state, id).find(|claim| claim.token == token) else {
+            return Ok(state.session_ref(id).map_or(HoldState::SessionEnded, |_| HoldState::Released));
+        };
+        drop(state);
+        call.check_claim(&view)?;
+        self.check_waiter(call).await?;
+        Ok(call.report(&view, ttl_ms))
+    }
+
+    /// Renews a holder's session. News can't be reported without the renewal, on which `valid_ms`
+    /// rests. So the renewal waits for its window only while there is none.
+    async fn renew_holder(&self, call: &HoldCall, token: Token) -> Result<Renewed> {
+        let mut renewal = self.renew(vec![call.session.id]);
+        tokio::select! {
+            biased;
+            renewed = &mut renewal => return renewed,
+            () = self.news(call, token), if call.was_owner.is_some() => {}
+        }
+        // The renewal may not be queued yet, as when its check of the roles has to catch up.
+        poll_fn(|context| {
+            let renewed = renewal.as_mut().poll(context);
+            if renewed.is_pending() {
+                self.member().proposer.hurry_renewals();
             }
-            let Some(signal) = &mut signal else {
-                // Read again after listening, so that no change is missed.
-                signal = Some(member.hub.claim(view.key));
-                continue;
-            };
-            is_over = tokio::select! {
-                biased;
-                () = sleep_until(arrived + wait) => true,
-                () = member.stopping.wait() => true,
-                () = signal.raised() => false,
-            };
+            renewed
+        })
+        .await
+    }
+
+    /// Waits until this member's state of the claim differs from the holder's. Cancel safe.
+    async fn news(&self, call: &HoldCall, token: Token) {
+        let member = self.member();
+        let unchanged = || {
+            let (_, state) = member.replica.state();
+            claims_of(&state, call.session.id)
+                .find(|claim| claim.token == token)
+                .filter(|claim| call.was_owner == Some(claim.owner) && call.check_claim(claim).is_ok())
+        };
+        let Some(claim) = unchanged() else { return };
+        // Read again after listening, so that no change is missed.
+        let mut signal = member.hub.claim(claim.key);
+        while unchanged().is_some() {
+            signal.raised().await;
         }
     }
 
@@ -249,4 +275,42 @@ fn changed(field: &str) -> ServiceError {
 fn claims_of(state: &State, session: SessionId) -> impl Iterator<Item = ClaimView> {
     let keys = state.session_ref(session).into_iter().flat_map(|session| session.keys());
     keys.filter_map(|key| state.read(&ClaimByKey { key: key.clone() }).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::fake::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_grant_ends_the_window_of_a_waiters_renewal() {
+        let (cluster, service) = service_at(ringfence_core::levels::LEVEL_NEWEST);
+        cluster.apply((1..=1000).map(|id| open(id, 60_000)));
+        cluster.apply([Command::Claim(Claim::new("lock", SessionId(1)))]);
+        let first = HoldCall {
+            session: OpenSession::new(SessionId(2000), 60_000, "waiter"),
+            name: "lock".into(),
+            mode: Mode::Exclusive,
+            value: Bytes::new(),
+            token: None,
+            was_owner: None,
+            wait: None,
+        };
+        let (token, _) = service.hold(first.clone()).await.unwrap();
+        service.renew(vec![SessionId(1)]).await.unwrap();
+        let entries = cluster.fake.batches().len();
+        let grant = async {
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(cluster.fake.batches().len(), entries, "the renewal waits for its window");
+            cluster.apply([Command::CloseSession { id: SessionId(1) }]);
+            Instant::now()
+        };
+        let repeat = HoldCall { token: Some(token), was_owner: Some(false), ..first };
+        let (answer, granted) = tokio::join!(service.hold(repeat), grant);
+        assert_eq!(answer.unwrap(), (token, HoldState::Held { valid_ms: 59_400 }));
+        assert_eq!(granted.elapsed(), Duration::ZERO);
+        assert_eq!(cluster.fake.batches().len(), entries + 2, "the answer rests on a renewal");
+    }
 }

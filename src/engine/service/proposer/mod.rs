@@ -182,4 +182,9 @@ impl Proposer {
         }
         self.renewals.renew(ids, rules).await
     }
+
+    /// Sends the queued renewals now, instead of at the end of their window.
+    pub(crate) fn hurry_renewals(&self) {
+        self.renewals.hurry();
+    }
 }

@@ -51,6 +51,8 @@ struct Renewal {
 struct Waiting {
     pending: Vec<Renewal>,
     ids: usize,
+    /// Set by [`Renewals::hurry`].
+    is_urgent: bool,
 }
 
 /// The renewals that wait for the next batch.
@@ -58,6 +60,7 @@ struct Waiting {
 pub(super) struct Renewals {
     waiting: Mutex<Waiting>,
     arrived: Notify,
+    hurried: Notify,
 }
 
 impl Renewals {
@@ -74,6 +77,19 @@ impl Renewals {
         }
         self.arrived.notify_one();
         receiver.await.unwrap_or(Err(WriteError::Stopping))
+    }
+
+    /// Ends the window of the queued renewals.
+    pub(super) fn hurry(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.is_urgent = !waiting.pending.is_empty();
+        self.hurried.notify_one();
+    }
+
+    async fn urgent(&self) {
+        while !self.waiting.lock().is_urgent {
+            self.hurried.notified().await;
+        }
     }
 }
 
@@ -101,6 +117,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
+            () = renewals.urgent() => {}
             // If the batch in flight is slow, wait for it no longer than the batching window.
             _ = timeout(most, others) => {}
         }
