@@ -161,3 +161,28 @@ async fn a_deleted_user_cannot_renew_its_sessions() {
     let refused = carol.renew(vec![id]).await;
     assert!(matches!(refused, Err(ServiceError::Unidentified(_))), "{refused:?}");
 }
+
+#[tokio::test]
+async fn an_expired_login_gives_up_only_its_own_users_claims_and_sessions() {
+    let (cluster, by) = users();
+    let expired = |name: &str, knows_password| {
+        by("").for_principal(Principal::proven(name, 1, Box::new(move |_| knows_password)))
+    };
+    let is_refused = async |caller: Service, command: Command| {
+        let answer = caller.write(command, None).await;
+        assert!(matches!(answer, Err(ServiceError::Unidentified(_))), "{answer:?}");
+    };
+    grant(&by("alice")).await;
+    let token = by("alice").claim(claim("a/l"), None).await.unwrap().token;
+    is_refused(expired("alice", true), Command::Claim(claim("a/other"))).await;
+    let release = Command::Release { name: "a/l".into(), session: LEASE, which: Which::Token(token) };
+    for command in [release, Command::CloseSession { id: LEASE }] {
+        for caller in [expired("root", true), expired("carol", true), expired("alice", false)] {
+            is_refused(caller, command.clone()).await;
+        }
+        expired("alice", true).write(command, None).await.unwrap();
+    }
+    grant(&by("alice")).await;
+    cluster.apply([Command::ChangeAccess(AccessChange::DeleteUser("alice".to_owned()))]);
+    is_refused(expired("alice", true), Command::CloseSession { id: LEASE }).await;
+}

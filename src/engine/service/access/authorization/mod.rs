@@ -12,6 +12,7 @@
 //!
 //! In a cluster that never had rules, all of this costs one atomic load.
 
+mod expired;
 mod lasting;
 mod leases;
 #[cfg(test)]
@@ -55,7 +56,11 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
     request.by = has_rules.then(|| caller(principal, &request.command, rules)).flatten();
     if enforced {
-        member.confirm(|| check(member, principal, &request.command)).await?;
+        let check = || match expired::may_give_up(member, principal, request) {
+            true => Ok(()),
+            false => check(member, principal, &request.command),
+        };
+        member.confirm(check).await?;
         leases::allow(member, principal, request).await?;
     }
     let mut allowed = request.clone();

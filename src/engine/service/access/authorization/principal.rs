@@ -120,13 +120,22 @@ impl Principal {
 
     /// Checks the caller's credentials against the locally applied state.
     pub(crate) fn check(&self, replica: &Replica) -> Result<(), ServiceError> {
+        if self.has_expired() {
+            return Err(ServiceError::Unidentified("the token has expired".into()));
+        }
+        self.check_despite_expiry(replica)
+    }
+
+    pub(super) fn has_expired(&self) -> bool {
+        self.identity.until.is_some_and(|until| until.saturating_add(self.identity.leeway) < now())
+    }
+
+    /// Checks all of the caller's credentials but their age.
+    pub(super) fn check_despite_expiry(&self, replica: &Replica) -> Result<(), ServiceError> {
         let unidentified = |why| Err(ServiceError::Unidentified(why));
-        let Identity { rejected, until, leeway, proof, recheck, .. } = &*self.identity;
+        let Identity { rejected, proof, recheck, .. } = &*self.identity;
         if let Some(why) = rejected {
             return unidentified(why.clone());
-        }
-        if until.is_some_and(|until| until.saturating_add(*leeway) < now()) {
-            return unidentified("the token has expired".into());
         }
         if proof.is_some() && self.cached_grants(replica).disproved {
             return unidentified(
