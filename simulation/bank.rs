@@ -200,6 +200,8 @@ pub const EXPECTED: &[Expected] = expected! {
     TwoOfFiveCommit, Default, true, ["majorities"], "A leader sends notices among five voters.";
     EarlierTermCommitted, Default, false, ["majorities"], "A follower commits an entry of an earlier term, because the leader has it too.";
     ReplyOfAnotherRequest, Default, false, ["durability", "one_effect", "linearizable_keys"], "A follower takes its replies from the start of an entry.";
+    StallCounted, Disk, true, ["stalls"], "The leader's clock runs on while its commits stall.";
+    RequestsNotMerged, Disk, true, ["lag"], "A follower passes each waiting request to raft on its own.";
 };
 
 /// Returns the expected result for a mistake.

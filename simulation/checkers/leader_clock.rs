@@ -1,5 +1,6 @@
-//! The state's clock advances by exactly the time in which a leader runs, and the leader proposes
-//! an entry as soon as an expiry or the next second is due.
+//! The state's clock advances by exactly the time in which a leader runs, unless its commits
+//! [stall](super::stalls). The leader proposes an entry as soon as an expiry or the next second is
+//! due.
 //!
 //! The checker compares each timestamp that a leader proposes with its previous one. A clock that
 //! runs ahead ends leases early, and one that lags ends them late.
@@ -10,6 +11,8 @@ use super::{
     Findings,
     facts::{Facts, time},
     leases::{MS, ROUNDING, at_fastest, at_slowest},
+    stalls::allowed_stops,
+    weather::{common, joined},
 };
 use crate::history::{Condition, History, Machine, Server, Stamp, Time};
 
@@ -25,12 +28,14 @@ const TICK_MS: u64 = 1_000;
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let (history, dues) = (facts.history, dues(facts));
     let (mut previous, mut highest_ms) = (BTreeMap::new(), 0);
+    let mut stops = BTreeMap::new();
     for stamp in &history.stamps {
         let Stamp { server, term, at, clock_ms } = *stamp;
         let before = previous.insert(server, *stamp).filter(|before| before.term == term && before.clock_ms > 0);
+        let stops = stops.entry(server).or_insert_with(|| joined(allowed_stops(history, server)));
         let wrong = match before.and_then(|before| Some((before, pauses(history, server, before.at, at)?))) {
             _ if clock_ms == 0 => None,
-            Some((before, pauses)) => wrong_rate(history, before, *stamp, &pauses)
+            Some((before, pauses)) => wrong_rate(history, before, *stamp, &pauses, common(stops, before.at, at))
                 .or_else(|| late(dues.get(&(server, before.clock_ms))?, *stamp).filter(|_| pauses.is_empty())),
             None => wrong_start(history, highest_ms, *stamp),
         };
@@ -56,12 +61,12 @@ fn pauses(history: &History, server: Server, from: Time, to: Time) -> Option<Vec
     Some(lengths)
 }
 
-fn wrong_rate(history: &History, before: Stamp, now: Stamp, pauses: &[Time]) -> Option<String> {
+fn wrong_rate(history: &History, before: Stamp, now: Stamp, pauses: &[Time], stopped: Time) -> Option<String> {
     let (ppm, passed, advanced_ms) =
         (history.drift_ppm_max, now.at - before.at, now.clock_ms.abs_diff(before.clock_ms));
     let noticed = pauses.iter().filter(|pause| **pause > at_slowest(PAUSE_NOTICED_MS, ppm));
     let ran_max = passed - noticed.map(|pause| pause - 2 * PULSE).sum::<Time>();
-    let ran_min = passed.saturating_sub(pauses.iter().map(|pause| pause + PULSE).sum());
+    let ran_min = passed.saturating_sub(pauses.iter().map(|pause| pause + PULSE).sum::<Time>() + stopped);
     let is_wrong = now.clock_ms < before.clock_ms
         || at_fastest(advanced_ms, ppm) > ran_max + ROUNDING
         || at_slowest(advanced_ms, ppm) + ROUNDING < ran_min;

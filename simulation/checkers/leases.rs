@@ -7,7 +7,7 @@
 //!
 //! Time without a leader is measured in two ways, and the larger result counts:
 //!
-//! - The time during which no server was observed as leader.
+//! - The time during which no server was observed as leader, or the leader's commits stalled.
 //! - The gaps of more than a second between applied entries. While sessions exist, a working leader
 //!   writes an entry each second.
 
@@ -148,7 +148,7 @@ pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time,
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
     let changes = history.leaders.iter().filter(|led| led.from >= from && led.from <= at).count() as Time;
-    let without = nobody_led(&history.leaders, from, at).max(weather.idle(from, at));
+    let without = (nobody_led(&history.leaders, from, at) + weather.stalled(from, at)).max(weather.idle(from, at));
     from + ttl + without + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 

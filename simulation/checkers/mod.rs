@@ -17,6 +17,7 @@ mod facts;
 mod fenced_register;
 mod findings;
 mod holds;
+mod lag;
 mod leader_clock;
 mod leases;
 mod levels;
@@ -42,6 +43,7 @@ mod retries;
 mod revision_order;
 mod search;
 mod session_ends;
+mod stalls;
 mod stamps;
 mod terms;
 mod tokens;
@@ -112,6 +114,8 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
     ("trust", "a holder's lease ends before the cluster's, at any allowed drift", trust::check),
     ("leader_clock", "the state's clock counts exactly the time in which a leader runs", leader_clock::check),
+    ("stalls", "a stall of the disks stops counting against leases once it is noticed", stalls::check),
+    ("lag", "a healthy follower stays within a few syncs of its leader", lag::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
     ("session_ends", "a session's keys and claims end with it, all at once", session_ends::check),
     ("stamps", "no leader sets the state's clock back", stamps::check),

@@ -1,7 +1,7 @@
 //! Computes the periods in which faults slowed or stopped the cluster. Checkers extend their time
 //! bounds by these periods.
 
-use super::facts::Facts;
+use super::{facts::Facts, stalls::allowed_stops};
 use crate::history::{SECOND, Time};
 
 /// Maximum time between two entries that a working leader writes while sessions exist.
@@ -16,6 +16,8 @@ pub(super) struct Weather {
     late: Vec<(Time, Time, Time)>,
     /// Periods in which messages between servers got lost.
     lossy: Vec<(Time, Time)>,
+    /// Periods in which a leader may have stopped its clock, because its commits stalled.
+    stalled: Vec<(Time, Time)>,
 }
 
 impl Weather {
@@ -29,7 +31,19 @@ impl Weather {
         let spans = facts.history.weather.iter().zip(ends);
         let late = spans.clone().filter(|(now, _)| now.late > 0).map(|(now, end)| (now.at, end, now.late)).collect();
         let lossy = spans.filter(|(now, _)| now.lossy).map(|(now, end)| (now.at, end.saturating_add(LOSS_LASTS)));
-        Self { idle, late, lossy: joined(lossy) }
+        let servers = facts.history.replication.keys();
+        let mut stalled: Vec<_> = servers.flat_map(|server| allowed_stops(facts.history, *server)).collect();
+        stalled.sort_unstable();
+        Self { idle, late, lossy: joined(lossy), stalled: joined(stalled.into_iter()) }
+    }
+
+    /// Returns for how long between `from` and `to` a stall may have stopped the lease clock.
+    pub(super) fn stalled(&self, from: Time, to: Time) -> Time {
+        common(&self.stalled, from, to)
+    }
+
+    pub(super) fn is_lossy(&self, from: Time, to: Time) -> bool {
+        common(&self.lossy, from, to) > 0
     }
 
     /// Returns for how long between `from` and `to` the cluster was applying no entries.
@@ -46,7 +60,7 @@ impl Weather {
 }
 
 /// Merges overlapping spans, which must be in order of their starts.
-fn joined(spans: impl Iterator<Item = (Time, Time)>) -> Vec<(Time, Time)> {
+pub(super) fn joined(spans: impl Iterator<Item = (Time, Time)>) -> Vec<(Time, Time)> {
     let mut joined: Vec<(Time, Time)> = Vec::new();
     for (begin, end) in spans {
         match joined.last_mut() {
@@ -57,6 +71,7 @@ fn joined(spans: impl Iterator<Item = (Time, Time)>) -> Vec<(Time, Time)> {
     joined
 }
 
-fn common(spans: &[(Time, Time)], from: Time, to: Time) -> Time {
+/// Returns the time that spans without overlaps have in common with an interval.
+pub(super) fn common(spans: &[(Time, Time)], from: Time, to: Time) -> Time {
     spans.iter().map(|(begin, end)| (*end).min(to).saturating_sub((*begin).max(from))).sum()
 }

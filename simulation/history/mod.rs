@@ -18,6 +18,7 @@ mod open_waits;
 pub mod patterns;
 pub mod recorder;
 pub mod redis;
+mod replication;
 mod restores;
 pub mod retries;
 mod servers;
@@ -34,6 +35,7 @@ pub use looks::Look;
 pub use margins::{Decision, Stamp, Trust};
 pub use open_waits::OpenWait;
 pub use recorder::{OpenCall, OpenWatch, Recorded, Recorder};
+pub use replication::{Follower, Replication, SAMPLE_INTERVAL};
 pub use restores::{Restore, Tokens};
 pub use servers::*;
 pub use waits::{Awaited, LostAnswer, Wait};
@@ -129,6 +131,10 @@ pub struct History {
     pub complaints: Vec<Complaint>,
     /// The observed leaderships, sorted by start time.
     pub leaders: Vec<Led>,
+    /// The samples of each server's replication, in order of time.
+    pub replication: BTreeMap<Server, Vec<Replication>>,
+    /// The servers' longest election timeout.
+    pub election_timeout: Time,
     /// The samples of the logs on disk, in order of time.
     pub logs: Vec<Log>,
     /// The votes that servers sent, in order of time.

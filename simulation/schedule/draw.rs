@@ -104,6 +104,7 @@ impl Schedule {
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);
+        schedule.slow_disks(&mut faults);
         // These profiles never start at an older feature level, because they test features that
         // need the newest level: the patterns, instance ids, and the comparison of state hashes.
         if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {

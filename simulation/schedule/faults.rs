@@ -403,6 +403,12 @@ faults! {
         by_ms: Ms,
         ms: Ms,
     }
+    /// A server proposes an empty entry every few milliseconds while it leads, as under many small
+    /// writes.
+    Busy = "busy" in Moments {
+        whom: Whom,
+        ms: Ms,
+    }
     /// The state's memory limit is set just above its present size.
     FullState = "full-state" in Moments {
         /// Bytes by which the state may still grow.

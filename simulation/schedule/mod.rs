@@ -40,6 +40,7 @@ pub mod profiles;
 pub mod shrink;
 #[cfg(madsim)]
 pub mod simulated;
+mod slow_disks;
 mod small;
 pub mod target;
 pub mod text;

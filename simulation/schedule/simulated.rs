@@ -19,6 +19,9 @@ use crate::{
     world::{MessageFaults, Odds, Setup, Trouble, World},
 };
 
+/// The time between two entries of [`Fault::Busy`].
+const BUSY_GAP: Ms = Ms(2);
+
 /// A simulated world, and the operator that changes its members.
 pub struct SimulatedTarget {
     world: World,
@@ -301,6 +304,13 @@ impl Target for SimulatedTarget {
                 world.confirm_time(id, Duration::from_millis(by_ms.0));
                 injection.sleep(ms).await;
                 world.confirm_time(id, Duration::ZERO);
+            }
+            (Fault::Busy { ms, .. }, Some(id)) => {
+                record.effective(world.leader() == Some(id));
+                for _ in (0..ms.0 / BUSY_GAP.0).take_while(|_| !injection.over()) {
+                    world.propose_empty(id);
+                    injection.sleep(BUSY_GAP).await;
+                }
             }
             (Fault::FullState { room, ms }, _) => {
                 record.effective(true);

@@ -85,6 +85,7 @@ impl Schedule {
             0 if profile == Profile::Default => schedule.laggards(&mut chance, &mut faults),
             _ => schedule.small_faults(&mut chance, &mut faults),
         }
+        schedule.slow_disks(&mut faults);
         schedule.with(faults)
     }
 

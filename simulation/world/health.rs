@@ -8,11 +8,7 @@ use ringfence_probes::{hit, marks};
 use ringfence_server::server::Server;
 
 use super::World;
-use crate::history::Health;
-
-/// The interval at which readiness and alarms are sampled. The time limit in the checker
-/// `agreement` allows for this interval.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
+use crate::history::{Health, SAMPLE_INTERVAL};
 
 impl World {
     /// Records a server's readiness and alarms for as long as the server runs.
@@ -22,6 +18,9 @@ impl World {
             if status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::OtherInstance) {
                 hit(marks::OTHER_INSTANCE);
             }
+            if !is_foreign {
+                self.record_replication(server.node(), &status);
+            }
             self.recorder().health(Health {
                 server: id,
                 is_ready: !is_foreign && server.ready().now_or_never().is_some(),
@@ -30,7 +29,7 @@ impl World {
                 is_on_former_disk: self.is_on_former_disk(id),
                 ..Health::default()
             });
-            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            tokio::time::sleep(Duration::from_nanos(SAMPLE_INTERVAL)).await;
         }
     }
 

@@ -16,6 +16,7 @@
 //! - [`net`]: cuts and delays links, and sets the faults of messages.
 //! - [`connections`]: breaks and stalls TCP connections.
 //! - `health`: records each server's readiness and alarms.
+//! - `replication`: samples each leader's progress, and keeps a leader busy.
 //! - [`logs`]: records the logs on the servers' disks.
 //! - [`observer`]: records the entries that replicas apply.
 //! - `requests`: records which parts of the API the workload uses.
@@ -46,6 +47,7 @@ pub mod net;
 pub mod observer;
 mod plan;
 mod redis_keys;
+mod replication;
 mod requests;
 mod setup;
 mod state;

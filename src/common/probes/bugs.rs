@@ -309,6 +309,10 @@ bank! {
     EarlierTermCommitted = "earlier-term-committed",
     /// A follower takes its replies from the start of an entry.
     ReplyOfAnotherRequest = "reply-of-another-request",
+    /// The leader's clock runs on while its commits stall.
+    StallCounted = "stall-counted",
+    /// A follower passes each waiting request to raft on its own.
+    RequestsNotMerged = "requests-not-merged",
 }
 
 thread_local! {

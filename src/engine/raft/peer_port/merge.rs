@@ -70,6 +70,8 @@ impl Merger {
 
 /// Whether `next` may join `merged`. A follower that accepts the one would accept the other.
 fn continues(merged: &Request, next: &Request) -> bool {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(RequestsNotMerged => return false);
     if merged.vote != next.vote {
         return false;
     }

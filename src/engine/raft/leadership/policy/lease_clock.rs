@@ -32,6 +32,8 @@ enum State {
 impl LeaseClock {
     /// Returns whether the clock stands still.
     pub(super) fn step(&mut self, step: &Step<'_>) -> bool {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(StallCounted => return false);
         let Step { elapsed, own, timeouts, .. } = *step;
         let has_committed = std::mem::replace(&mut self.committed, own.committed) < own.committed;
         self.state = match self.state {
