@@ -28,6 +28,7 @@ use ringfence_torture::{
     net::{self, Net},
     plan,
     round::{self, Outcome, Plan},
+    slow_follower::SlowFollower,
     steady::Steady,
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,7 +62,7 @@ struct Arguments {
     /// The number of servers, 3 or 5 [default: drawn from the seed].
     #[arg(long, value_parser = clap::value_parser!(u8).range(3..=5))]
     nodes: Option<u8>,
-    /// Seconds with faults in a round, or of a steady run.
+    /// Seconds with faults in a round, of a steady run, or of load beside a slow follower.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(5..=600))]
     seconds: u32,
     /// Leave out these kinds of faults, such as `failing-sync`; separate several with commas.
@@ -74,6 +75,10 @@ struct Arguments {
     /// election, lost lock or failed call fails the run.
     #[arg(long, requires = "under", conflicts_with_all = ["minutes", "rounds", "seed", "without", "json", "keep"])]
     steady: bool,
+    /// Give one follower syncs of 100 ms, under 2000 writes a second and 1000 locks, and kill each
+    /// other member in turn. Fails if writes stop for over 2 s, or a lock is lost.
+    #[arg(long, conflicts_with_all = ["minutes", "rounds", "seed", "nodes", "without", "under", "json", "keep"])]
+    slow_follower: bool,
     /// Use only process faults, on the loopback address, even as root.
     #[arg(long)]
     loopback: bool,
@@ -163,6 +168,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         conditions::use_own_name_servers(&directory(&name))?;
     }
     let net = match &missing {
+        _ if arguments.slow_follower => None,
         None => Some(Net::make(&name, SERVERS_MAX, if arguments.steady { 1 } else { CLIENTS_MAX })?),
         Some(why) if !arguments.under.is_empty() => bail!("--under needs private networks: {why}"),
         Some(why) => {
@@ -197,7 +203,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     };
     drop(made);
     torture.totals.took(begun.elapsed());
-    if !arguments.steady {
+    if !arguments.steady && !arguments.slow_follower {
         torture.report()?;
     }
     Ok(match (interrupted, torture.totals.failed) {
@@ -211,6 +217,9 @@ impl Torture<'_> {
     async fn rounds(&mut self) -> Result<()> {
         if let Some(net) = self.net.clone().filter(|_| self.arguments.steady) {
             return self.steady(net).await;
+        }
+        if self.arguments.slow_follower {
+            return self.slow_follower().await;
         }
         for seed in self.arguments.seed.. {
             let Some(seconds) = self.seconds() else { break };
@@ -231,6 +240,16 @@ impl Torture<'_> {
         let head = format!("steady{}", self.under());
         println!("{head}: {}", steady.run(self.library.as_deref()).await.context(head.clone())?);
         Ok(())
+    }
+
+    async fn slow_follower(&self) -> Result<()> {
+        let test = SlowFollower {
+            time: Duration::from_secs(self.arguments.seconds.into()),
+            directory: directory(&self.name),
+            program: self.program.clone(),
+            library: self.library.clone().context("--slow-follower needs the library that scripts/torture builds")?,
+        };
+        test.run().await
     }
 
     /// The options that give a run the same conditions.

@@ -13,6 +13,7 @@
 //! - [`servers`] manages the server processes, and [`machines`] the threads on which clients run.
 //! - [`net`] creates the networks, and [`firewall`] cuts links and drops packets.
 //! - [`conditions`] last for a whole run, and [`steady`] tests them without faults.
+//! - [`slow_follower`] kills a member beside one whose disk is slow.
 //! - [`disks`] creates small file systems, and [`control`] delays or fails syncs and shifts clocks.
 //! - [`faults`] decides which faults are possible, and [`target`] injects them.
 //! - [`watcher`] polls the servers, and [`scroll`] watches their keys to reconstruct the log.
@@ -37,6 +38,7 @@ pub mod plan;
 pub mod round;
 pub mod scroll;
 pub mod servers;
+pub mod slow_follower;
 pub mod steady;
 pub mod target;
 pub mod watcher;
