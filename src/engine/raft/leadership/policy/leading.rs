@@ -1,8 +1,8 @@
 //! Decides whether a majority answers this leader, and whether the leader falls silent.
 //!
-//! openraft's leaders never step down, and a voter that hears a leader elects no other. So a leader
-//! that can't commit must stop its heartbeats for long enough that the others can elect. If they
-//! don't, it tries to lead again.
+//! In openraft, a leader that can't commit doesn't step down, and a voter that hears a leader
+//! elects no other. So such a leader must stop its heartbeats for long enough that the others can
+//! elect. If they don't, it tries to lead again.
 //!
 //! **A leader stays while a majority answers, and each member of it has the log or is catching
 //! up.** Each time it gives way although a majority answers, it waits twice as long the next time,
