@@ -29,7 +29,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     let since =
                         of_term.iter().find(|then| then.last > synced).map_or(sample.at, |then| then.at.min(sample.at));
                     let settled = since.saturating_sub(SETTLES);
-                    if since == sample.at {
+                    if sample.at - since <= SLACK {
                         caught_up.insert(id);
                     } else if sample.at - since > SLACK + 2 * weather.delay(settled, sample.at)
                         && caught_up.remove(&id)

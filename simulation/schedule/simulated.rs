@@ -19,8 +19,9 @@ use crate::{
     world::{MessageFaults, Odds, Setup, Trouble, World},
 };
 
-/// The time between two entries of [`Fault::Busy`].
-const BUSY_GAP: Ms = Ms(2);
+/// The time between two entries of [`Fault::Busy`]. An entry takes up to three messages, and a
+/// simulated stream carries one a millisecond.
+const BUSY_GAP: Ms = Ms(4);
 
 /// A simulated world, and the operator that changes its members.
 pub struct SimulatedTarget {

@@ -24,6 +24,10 @@ impl Schedule {
             let disks = (1..self.servers).map(Whom::Follower).chain(chance.percent(50).then_some(Whom::Leader));
             faults.extend(disks.map(|whom| (at, Fault::SlowSync { whom, by_ms: ms, ms })));
         } else {
+            // Among dense faults, a follower is seldom healthy for long enough to fall behind.
+            if self.is_small && chance.percent(75) {
+                faults.clear();
+            }
             // A snapshot would let the follower skip its backlog.
             self.snapshot_entries = 2_000;
             let by_ms = Ms(chance.between(self.election_ms / 2, self.election_ms * 3 / 4));
