@@ -3,8 +3,8 @@
 
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{
-    RangeRequest, WatchCreateRequest, WatchRequest, kv_client::KvClient, watch_client::WatchClient,
-    watch_request::RequestUnion,
+    Compare, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, kv_client::KvClient, request_op,
+    watch_client::WatchClient, watch_request::RequestUnion,
 };
 use ringfence_harness::{
     TestCluster,
@@ -42,6 +42,11 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     let refused = until("a refusal", async || etcd.range(needing_a_leader(stale())).await.err().ok_or("none")).await;
     assert_eq!(refused.message(), "etcdserver: no leader");
     assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, "v", "stale reads go on");
+    let compares =
+        TxnRequest { compare: vec![Compare { key: "k".into(), ..Default::default() }], ..Default::default() };
+    assert_eq!(etcd.txn(compares.clone()).await.unwrap_err().message(), "etcdserver: no leader");
+    let success = vec![RequestOp { request: Some(request_op::Request::RequestRange(stale())) }];
+    etcd.txn(TxnRequest { success, ..compares }).await.expect("this transaction asks for a stale read");
     // The follower's own calls still reach the leader, so this write would succeed if the follower
     // forwarded it.
     assert_eq!(refusal(raw.put("k", "lost").await).1, "NO_LEADER");

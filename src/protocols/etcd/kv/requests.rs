@@ -234,9 +234,11 @@ pub fn only_reads(txn: &Txn) -> bool {
     })
 }
 
-/// Whether all operations of the transaction are serializable reads.
+/// Whether the caller asks for a stale read: the transaction has operations, and all of them are
+/// serializable reads. One that only compares must be fresh, since owners check locks that way.
 pub fn is_serializable(request: &pb::TxnRequest) -> bool {
     let may_be_old =
         |op: &pb::RequestOp| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable);
-    request.success.iter().chain(&request.failure).all(may_be_old)
+    let mut ops = request.success.iter().chain(&request.failure).peekable();
+    ops.peek().is_some() && ops.all(may_be_old)
 }
