@@ -22,7 +22,7 @@ use tonic::{Streaming, transport::Channel};
 
 use crate::common::with_header;
 
-/// One node, and one stream of watches.
+/// A cluster, and one stream of watches.
 struct Stream {
     cluster: TestCluster,
     kv: KvClient<Channel>,
@@ -34,8 +34,11 @@ struct Stream {
 
 impl Stream {
     async fn open() -> Self {
-        let cluster = TestCluster::start(1).await;
-        let channel = cluster.raw(1).channel;
+        Self::on(TestCluster::start(1).await, 1).await
+    }
+
+    async fn on(cluster: TestCluster, member: u64) -> Self {
+        let channel = cluster.raw(member).channel;
         let (requests, receiver) = mpsc::unbounded_channel();
         // Accept messages of any size, as etcd's own clients do.
         let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(usize::MAX);

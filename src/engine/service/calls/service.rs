@@ -209,13 +209,15 @@ impl Service {
 
     /// Reconstructs the changes that were made at the newest compacted revision, so that a watch
     /// that has missed only that revision can continue. Puts come first, without their keys'
-    /// previous versions. Deletions are included only if this member still had that revision when
-    /// the compaction was applied.
+    /// previous versions.
     ///
-    /// Returns `None` if a later revision has been compacted since, or the changes don't fit into
-    /// one answer.
+    /// Returns `None` if a later revision has been compacted since, if the changes don't fit into
+    /// one answer, or if the watch wants deletions that this member can't know: a snapshot doesn't
+    /// have those of its compacted revision.
     pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {
-        let deletions = self.member().hub.deletions(compacted);
+        // The hub learns of a compaction slightly later than watches can see it.
+        self.member().replica.between_entries(|_, _| ());
+        let deletions = if wanted.no_delete { None } else { Some(self.member().hub.deletions(compacted)?) };
         let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
         let range = Range { revision: compacted, filter, ..Range::new(Select::Span(wanted.span.clone())) };
         let (found, _) = self.read_range(range, Freshness::AtLeast(0)).await.ok().filter(|(found, _)| !found.more)?;

@@ -454,3 +454,19 @@ fn the_state_and_the_replica_count_revisions_alike() {
     cluster.put("a", "x");
     assert_eq!(cluster.replica.read(&Stats).unwrap().revision, cluster.replica.revision());
 }
+
+#[tokio::test]
+async fn a_compacted_revision_is_not_shown_without_the_deletions_that_a_snapshot_has_lost() {
+    let (cluster, service) = crate::fake::service_at(2);
+    cluster.apply([txn([put("gone", "v")])]);
+    cluster.apply([txn([Op::Delete(Delete::new(prefix("gone"))), put("new", "v")])]);
+    let revision = cluster.fake.replica.revision();
+    cluster.apply([Command::Compact { revision }]);
+    let all = filter(prefix(""));
+    assert_eq!(service.remains(revision, &all).await.unwrap().len(), 2);
+
+    let (index, state) = cluster.fake.replica.state();
+    cluster.fake.replica.install(index, state);
+    assert_eq!(service.remains(revision, &all).await, None);
+    assert_eq!(service.remains(revision, &Filter { no_delete: true, ..all }).await.unwrap().len(), 1);
+}
