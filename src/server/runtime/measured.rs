@@ -30,6 +30,8 @@ use tonic::{Code, Status};
 const STATUS: &str = "grpc-status";
 /// The path prefix of etcd's JSON gateway.
 const ETCD_JSON: &str = "/v3/";
+/// An older prefix for the same calls, which are counted under their current paths.
+const ETCD_JSON_BETA: &str = "/v3beta/";
 /// etcd's long-lived calls, which are counted as open streams.
 const ETCD_STREAMS: [&str; 5] =
     ["Watch/Watch", "Lease/LeaseKeepAlive", "Election/Observe", "Maintenance/Snapshot", "KV/RangeStream"];
@@ -171,7 +173,8 @@ impl Drop for Ongoing {
 
 /// Middleware that measures all requests other than gRPC.
 pub async fn request(State(service): State<Service>, mut request: Request, next: Next) -> axum::response::Response {
-    let path = request.uri().path().to_owned();
+    let path = request.uri().path();
+    let path = path.strip_prefix(ETCD_JSON_BETA).map_or_else(|| path.to_owned(), |call| [ETCD_JSON, call].concat());
     let protocol = if path.starts_with(ETCD_JSON) { &ETCD } else { &HTTP };
     let mut ongoing = Ongoing::begin(protocol, &service, &mut request, Ended::Request(Outcome::Cancelled));
     let answer = next.run(request).await;

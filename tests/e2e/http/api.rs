@@ -258,7 +258,9 @@ async fn a_value_comes_in_the_format_that_the_client_accepts() {
 #[tokio::test]
 async fn old_versions_of_etcds_api_say_what_to_use() {
     let (_cluster, address) = one_member().await;
-    for version in ["v2", "v3alpha", "v3beta"] {
+    let served = send(&address, "POST /v3beta/kv/range", r#"{"key": "aw=="}"#).await;
+    assert!(served.code == 200 && json(&served)["header"].is_object(), "etcd still serves it: {served:?}");
+    for version in ["v2", "v3alpha"] {
         let answer = send(&address, &format!("POST /{version}/kv/range"), "{}").await;
         let reported = json(&answer)["message"].as_str().unwrap().contains("/v3/kv/range");
         assert!(answer.code == 404 && reported, "{answer:?}");

@@ -51,7 +51,7 @@ pub fn routes(frontend: &Frontend) -> Router {
     Router::new()
         .route("/v3/{*path}", post(answer))
         .route("/v2/{*path}", any(version_2))
-        .route("/v3beta/{*path}", any(old_version))
+        .route("/v3beta/{*path}", post(answer))
         .route("/v3alpha/{*path}", any(old_version))
         .route("/version", get(monitoring::version))
         .route("/health", get(monitoring::health))
@@ -61,11 +61,15 @@ pub fn routes(frontend: &Frontend) -> Router {
 }
 
 async fn answer(State(gateway): State<Gateway>, request: Request) -> Response {
-    let path = request.uri().path().strip_prefix("/v3/").unwrap_or_default();
+    let path = without_version(request.uri().path());
     match paths::method(descriptors(), path) {
         Some(method) => call(gateway, &method, request).await.unwrap_or_else(|status| refusal(&status)),
         None => refusal(&Status::not_found("Not Found")),
     }
+}
+
+fn without_version(path: &str) -> &str {
+    path.trim_start_matches('/').split_once('/').map_or("", |(_, call)| call)
 }
 
 /// Refuses a v2 request. The v2 calls differ from those of v3, so the error can't name an exact
@@ -74,10 +78,10 @@ async fn version_2() -> Response {
     refusal(&Status::not_found("version 2 of etcd's API isn't served; use version 3, such as /v3/kv/range"))
 }
 
-/// Refuses the `/v3alpha` and `/v3beta` paths of etcd 3.3 and 3.4, which later versions dropped.
+/// Refuses the `/v3alpha` paths of etcd 3.3, which later versions dropped.
 async fn old_version(request: Request) -> Response {
     let path = request.uri().path();
-    let call = path.trim_start_matches('/').split_once('/').map_or("", |(_, call)| call);
+    let call = without_version(path);
     refusal(&Status::not_found(format!("{path} belongs to an old version of the API; use /v3/{call}")))
 }
 
