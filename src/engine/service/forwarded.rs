@@ -38,9 +38,11 @@ impl Forwards for Forwarded {
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
         disarm_unsafe_withdrawals(&mut requests);
         self.proposer.propose_here(requests, &traces, ticket).await.map_err(|error| match error {
-            WriteError::NoLeader | WriteError::Overloaded { .. } | WriteError::StateFull { .. } => {
-                ProposeError::NotLeader { leader: self.leader() }
-            }
+            WriteError::NoLeader
+            | WriteError::Delayed
+            | WriteError::PastDeadline
+            | WriteError::Overloaded { .. }
+            | WriteError::StateFull { .. } => ProposeError::NotLeader { leader: self.leader() },
             WriteError::Unknown => ProposeError::Unknown,
             WriteError::Stopping => ProposeError::Stopped,
         })

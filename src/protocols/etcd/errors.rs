@@ -143,7 +143,8 @@ pub fn refused(refusal: Refusal) -> Status {
 fn write_error(error: &WriteError) -> Status {
     match error {
         WriteError::NoLeader => NO_LEADER,
-        WriteError::Unknown => TIMED_OUT,
+        WriteError::PastDeadline => return Status::deadline_exceeded("context deadline exceeded"),
+        WriteError::Unknown | WriteError::Delayed => TIMED_OUT,
         WriteError::Overloaded { .. } => TOO_MANY_REQUESTS,
         WriteError::StateFull { .. } => NO_SPACE,
         WriteError::Stopping => STOPPED,

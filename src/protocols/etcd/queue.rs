@@ -39,10 +39,14 @@ pub fn status(error: ServiceError) -> Status {
 
 /// Replaces the status code with `UNKNOWN`, to match etcd. In etcd, the lock and election services
 /// call the other services as clients, and pass on only an error's message. The codes that client
-/// libraries retry are left unchanged.
+/// libraries act on are left unchanged.
 fn unnamed(status: Status) -> Status {
     match status.code() {
-        Code::Unavailable | Code::ResourceExhausted | Code::Unauthenticated | Code::PermissionDenied => status,
+        Code::Unavailable
+        | Code::DeadlineExceeded
+        | Code::ResourceExhausted
+        | Code::Unauthenticated
+        | Code::PermissionDenied => status,
         _ => Status::unknown(status.message()),
     }
 }

@@ -259,6 +259,11 @@ pub fn status(error: ServiceError) -> Status {
 pub fn write_error(error: WriteError) -> Status {
     match error {
         WriteError::NoLeader => no_leader(),
+        // This reason makes clients ask another member.
+        WriteError::Delayed => {
+            Fault::new(Code::Unavailable, "NO_LEADER", error.to_string()).with("retry_after_ms", 100).status()
+        }
+        WriteError::PastDeadline => deadline_exceeded(),
         WriteError::Unknown => outcome_unknown(
             "it is not known whether the write was done, and it may still take effect: if it has a request_id, \
              resend it unchanged before you read the keys again",

@@ -157,6 +157,7 @@ impl From<WriteError> for Problem {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::NoLeader => no_leader(),
+            WriteError::Delayed | WriteError::PastDeadline => Self { detail: error.to_string(), ..no_leader() },
             WriteError::Unknown => outcome_unknown(
                 "it is not known whether the write was done, and it may still take effect: retry it only if it is conditional",
             ),

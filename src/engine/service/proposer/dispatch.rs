@@ -179,8 +179,12 @@ fn gather(inner: &Inner, kind: Kind, way: &Way) -> Vec<Group> {
     let mut batch = Vec::new();
     for group in inner.lanes.of(kind).gather() {
         let stranded = group.is_forwarded() && matches!(way, Way::There(_));
-        if stranded || group.deadline <= now || group.is_abandoned(&inner.pauses, now) {
+        if stranded {
             group.answer(Err(WriteError::NoLeader));
+        } else if group.deadline <= now || group.is_abandoned(&inner.pauses, now) {
+            let error =
+                if group.interest.is_past_deadline(now) { WriteError::PastDeadline } else { WriteError::Delayed };
+            group.answer(Err(error));
         } else {
             // Derive the time in the queue from the deadline, which is the arrival time plus
             // `PATIENCE`.

@@ -11,6 +11,13 @@ pub enum WriteError {
     /// No leader could be reached in time. The write wasn't applied: retry.
     #[error("no leader could be reached in time; nothing was done")]
     NoLeader,
+    /// There is a leader, but the write waited too long in this member's queue, or during a pause
+    /// of this member. The write wasn't applied: retry.
+    #[error("this member couldn't send the write in time; nothing was done")]
+    Delayed,
+    /// The caller's own deadline has passed. The write wasn't applied.
+    #[error("the call's deadline has passed; nothing was done")]
+    PastDeadline,
     /// The write may have been applied, or may still be applied later. A request with an id can be
     /// resent unchanged.
     #[error("it is not known whether the write was done")]

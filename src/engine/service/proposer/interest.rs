@@ -51,6 +51,11 @@ impl Interest {
         Self { call: Some(Arc::downgrade(call)), ..self }
     }
 
+    /// Whether the call's timeout has certainly passed.
+    pub(super) fn is_past_deadline(&self, now: Instant) -> bool {
+        self.timeout.is_some_and(|(read, timeout)| now.saturating_duration_since(read) >= timeout)
+    }
+
     pub(super) fn has_ended(&self, pauses: &Pauses, now: Instant) -> bool {
         let is_overdue = |(read, timeout)| now.saturating_duration_since(pauses.earliest_arrival(read)) >= timeout;
         self.call.as_ref().is_some_and(|call| call.strong_count() == 0) || self.timeout.is_some_and(is_overdue)

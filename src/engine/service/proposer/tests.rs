@@ -432,3 +432,10 @@ async fn a_forwarded_read_fails_on_a_follower_and_reads_fail_when_the_server_sto
     cluster.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(ReadError::Stopping));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_past_its_deadline_does_not_blame_the_leader() {
+    let cluster = fake_cluster(ME, PLENTY);
+    let late = crate::Interest::lasting(Some(Duration::ZERO)).scope(cluster.propose(put("a")));
+    assert_eq!(late.await, Err(WriteError::PastDeadline));
+}
