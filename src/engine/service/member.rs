@@ -1,6 +1,6 @@
 //! This member's replica, reader, proposer and hub. Nothing here checks a permission.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ringfence_consensus::Consensus;
 use ringfence_core::{
@@ -124,10 +124,15 @@ impl Member {
 
     /// Resolves when this member stops or has lost its quorum. Cancel safe.
     pub(crate) async fn leaving(&self) -> Leaving {
+        self.leaving_after(Duration::ZERO).await
+    }
+
+    /// Like [`Member::leaving`], but sits out a loss of the quorum that is shorter than `patience`.
+    pub(crate) async fn leaving_after(&self, patience: Duration) -> Leaving {
         tokio::select! {
             biased;
             () = self.stopping.wait() => Leaving::Stopping,
-            () = self.contact.lost() => Leaving::CutOff,
+            () = self.contact.lost(patience) => Leaving::CutOff,
         }
     }
 

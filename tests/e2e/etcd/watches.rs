@@ -252,3 +252,26 @@ async fn a_standbys_watch_resumes_across_a_compaction_unless_it_has_missed_a_cha
         assert_eq!(stream.next().await.compact_revision, revision, "{key}");
     }
 }
+
+#[tokio::test]
+async fn a_watch_outlasts_an_outage_that_sends_the_go_client_to_another_member() {
+    let mut stream = Stream::on(TestCluster::start(3).await, 1).await;
+    until("a write", async || stream.cluster.raw(1).put("k", "v").await).await;
+    stream.create(all(0)).await;
+    let endpoint = Channel::from_shared(stream.cluster.node(1).endpoint()).unwrap();
+    let mut go = WatchClient::new(endpoint.user_agent("grpc-go/1.71.1").unwrap().connect_lazy());
+    let request = with_header("client-api-version", "3.6", tokio_stream::pending::<WatchRequest>());
+    let mut responses = within("a stream", go.watch(request)).await.unwrap().into_inner();
+
+    for id in [2, 3] {
+        stream.cluster.node(id).pause().await.unwrap();
+    }
+    let ended = within("the end of Go's stream", responses.message()).await.unwrap_err();
+    assert_eq!(ended.message(), "etcdserver: unhealthy cluster");
+    assert!(!stream.create(WatchCreateRequest { key: bytes("k"), ..Default::default() }).await.canceled);
+    for id in [2, 3] {
+        stream.cluster.node(id).resume().await.unwrap();
+    }
+    until("a write", async || stream.cluster.raw(1).put("w/a", "v").await).await;
+    assert_eq!(reported(&stream.next().await)[0], (EventType::Put, "w/a".into(), None));
+}

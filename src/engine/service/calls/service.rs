@@ -3,7 +3,10 @@
 //! Frequent calls return boxed futures, so that their code is compiled once in this crate, and not
 //! again in each protocol's crate.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{
@@ -317,8 +320,14 @@ impl Service {
 
     /// Resolves when this member stops or has lost its quorum. Streams of changes must end then.
     pub fn leaving(&self) -> BoxFuture<'static, Leaving> {
+        self.leaving_after(Duration::ZERO)
+    }
+
+    /// Like [`Service::leaving`], but sits out a loss of the quorum that is shorter than
+    /// `patience`. Use it for clients that may never reopen a stream.
+    pub fn leaving_after(&self, patience: Duration) -> BoxFuture<'static, Leaving> {
         let shared = self.shared.clone();
-        Box::pin(async move { shared.member.leaving().await })
+        Box::pin(async move { shared.member.leaving_after(patience).await })
     }
 
     pub fn is_stopping(&self) -> bool {

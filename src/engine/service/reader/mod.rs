@@ -329,7 +329,8 @@ pub struct QuorumContact {
 
 #[derive(Default)]
 struct Listeners {
-    waiting: Vec<oneshot::Sender<()>>,
+    /// Each listener, with the length of an outage that it sits out.
+    waiting: Vec<(oneshot::Sender<()>, Duration)>,
     running: bool,
 }
 
@@ -345,12 +346,13 @@ impl QuorumContact {
         Self { reader, listeners: Arc::default() }
     }
 
-    /// Resolves once a linearizable read fails on this member, or the server stops. Cancel safe.
-    pub async fn lost(&self) {
+    /// Resolves once all linearizable reads on this member have failed for `patience`, or the
+    /// server stops. Cancel safe.
+    pub async fn lost(&self, patience: Duration) {
         let (listener, receiver) = oneshot::channel();
         let start = {
             let mut listeners = self.listeners.lock();
-            listeners.waiting.push(listener);
+            listeners.waiting.push((listener, patience));
             !std::mem::replace(&mut listeners.running, true)
         };
         if start {
@@ -360,6 +362,7 @@ impl QuorumContact {
     }
 
     async fn run(self) {
+        let mut lost_at = None;
         loop {
             let cut_off = async {
                 self.reader.inner.consensus.until(|now| now.cut_off).await;
@@ -372,12 +375,12 @@ impl QuorumContact {
                 () = sleep(CONTACT_CHECK_EVERY) => {}
             }
             let lost = self.reader.confirmed().await.is_err();
+            lost_at = lost.then(|| lost_at.unwrap_or_else(Instant::now));
+            let is_stopping = self.reader.inner.stopping.is_stopping();
+            let is_over = |patience| is_stopping || lost_at.is_some_and(|at| at.elapsed() >= patience);
             let mut listeners = self.listeners.lock();
-            listeners.waiting.retain(|listener| !listener.is_closed());
-            if lost {
-                // Dropping a sender wakes its listener.
-                listeners.waiting.clear();
-            }
+            // Dropping a sender wakes its listener.
+            listeners.waiting.retain(|(listener, patience)| !listener.is_closed() && !is_over(*patience));
             if listeners.waiting.is_empty() {
                 listeners.running = false;
                 return;
