@@ -197,6 +197,18 @@ impl Service {
         self.member().hub.outbox()
     }
 
+    /// Returns the newest revision that this member has applied or acknowledged.
+    pub async fn own_revision(&self) -> Result<Revision> {
+        self.taking_part().await?;
+        Ok(self.member().reader.own_revision().await?)
+    }
+
+    /// Waits until this member has applied and published the writes that it has acknowledged. A new
+    /// watch then begins after those writes, and a progress report includes them.
+    pub async fn await_own_writes(&self) -> Result<()> {
+        Ok(self.member().reader.own_writes_published().await?)
+    }
+
     /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));

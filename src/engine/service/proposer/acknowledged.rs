@@ -19,6 +19,10 @@ pub(crate) struct Acknowledged {
     unplaced: AtomicU64,
     /// How many of the `unplaced` writes are known to be applied.
     applied: AtomicU64,
+    /// The number, among the `unplaced` writes, of the last one that a watch could notice.
+    last_noticeable: AtomicU64,
+    /// The highest token of any relayed claim, which is the revision of that claim's key.
+    token: AtomicU64,
 }
 
 impl Acknowledged {
@@ -31,9 +35,25 @@ impl Acknowledged {
                 Reply::Txn(reply) => self.revision.fetch_max(reply.revision, Ordering::AcqRel),
                 // Don't count renewals: they are frequent, and change no key.
                 Reply::SessionsRenewed(_) => continue,
-                _ => self.unplaced.fetch_add(1, Ordering::AcqRel),
+                _ => {
+                    let number = self.unplaced.fetch_add(1, Ordering::AcqRel) + 1;
+                    match reply {
+                        Reply::SessionOpened { .. } | Reply::SessionClosed { deleted: 0 } | Reply::Compacted => {
+                            continue;
+                        }
+                        Reply::Claimed(claim) => self.token.fetch_max(claim.token, Ordering::AcqRel),
+                        _ => self.last_noticeable.fetch_max(number, Ordering::AcqRel),
+                    }
+                }
             };
         }
+    }
+
+    /// The revision of the newest acknowledged event that may not be applied yet. `None` if a reply
+    /// didn't name its revision.
+    pub fn newest_event(&self) -> Option<Revision> {
+        let is_known = self.last_noticeable.load(Ordering::Acquire) <= self.applied.load(Ordering::Acquire);
+        is_known.then(|| self.revision().max(self.token.load(Ordering::Acquire)))
     }
 
     /// Whether this member has ever relayed the leader's reply to a write.

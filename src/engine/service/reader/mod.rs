@@ -153,6 +153,18 @@ impl Reader {
         Ok(())
     }
 
+    /// Returns the newest revision that this member has applied or acknowledged. It waits for
+    /// [`Reader::own_writes`] only after a write whose reply names no revision, such as a release.
+    pub async fn own_revision(&self) -> Result<Revision, ReadError> {
+        let Inner { acknowledged, replica, .. } = &*self.inner;
+        let named = acknowledged.revision();
+        let newest = match acknowledged.newest_event() {
+            Some(revision) => revision,
+            None => self.own_writes().await.map(|()| named)?,
+        };
+        Ok(newest.max(replica.revision()))
+    }
+
     /// Waits up to [`PATIENCE`] until this node has applied this revision, and then for
     /// [`Reader::own_writes`]. Cancel safe.
     ///

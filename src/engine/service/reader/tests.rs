@@ -1,8 +1,9 @@
-//! Tests answers that wait for the memory budget, and paged lists.
+//! Tests what reads and new watches wait for, and paged lists.
 
 use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream};
 use ringfence_core::{
-    Command, Delete, Op, Put, Refusal, Reply, Span, TxnReply,
+    Command, Delete, Op, Put, Refusal, Reply, SessionId, Span, TxnReply,
     limits::KEY_BYTES_MAX,
     query::{Filter, Range, Select, Sort, WholeRange},
 };
@@ -11,7 +12,7 @@ use super::ReadError;
 use crate::{
     Freshness, ServiceError,
     fake::{FakeCluster, service_at, txn},
-    streams::{ListEnd, Pages},
+    streams::{ListEnd, Pages, prepared},
 };
 
 /// Puts these keys, with values of this size.
@@ -118,4 +119,26 @@ async fn all_pages_come_from_one_revision() {
     let sorted = Range { sort: Sort::Value, ..all() };
     let refused = Pages::open(&service, sorted, Freshness::Linearizable).await.err();
     assert!(matches!(refused, Some(ServiceError::Refused(Refusal::InvalidArgument(_)))));
+}
+
+#[tokio::test]
+async fn a_member_knows_its_own_revision_at_once_unless_a_reply_hides_it() {
+    let (cluster, service) = service_at(2);
+    let acknowledged = &cluster.proposer.inner.acknowledged;
+    let revision = cluster.fake.replica.revision() + 5;
+    let written = Reply::Txn(TxnReply { succeeded: true, revision, results: Vec::new() });
+    acknowledged.note(&[Ok(written), Ok(Reply::SessionOpened { id: SessionId(1), ttl_ms: 1000 })]);
+    assert_eq!(service.own_revision().now_or_never(), Some(Ok(revision)));
+    acknowledged.note(&[Ok(Reply::SessionClosed { deleted: 1 })]);
+    assert_eq!(service.own_revision().now_or_never(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_arrive_together_share_a_wait_that_can_be_interrupted() {
+    let mut requests = prepared(stream::iter(["a", "b", "c"]).boxed(), |group| {
+        let together = group.len();
+        tokio::time::sleep(super::PATIENCE).map(move |()| together)
+    });
+    assert_eq!(requests.next().now_or_never(), None);
+    assert_eq!(requests.collect::<Vec<_>>().await, [("a", 3), ("b", 3), ("c", 3)]);
 }

@@ -10,7 +10,7 @@ mod watch;
 pub use self::{
     held_claim::{ConnectionSession, Hold, HoldEvent, Loss},
     leaders::LeaderStream,
-    multiplex::{Open, Turns, Update},
+    multiplex::{Open, Turns, Update, prepared},
     pages::{ListEnd, Pages, Part},
     watch::WatchStream,
 };

@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use ringfence_core::{KeyVersion, Revision};
 
 use crate::{
@@ -14,6 +18,24 @@ use crate::{
 /// A stream yields to other tasks after this many turns without an update. All of its 100 000
 /// watches take such a turn when the access rules change, or a snapshot replaces the state.
 const IDLE_TURNS_MAX: usize = 128;
+
+/// Maximum number of a stream's requests that share one wait.
+const REQUESTS_TOGETHER_MAX: usize = 256;
+
+/// Yields a stream's requests in order, each with the result of the wait that `prepare` returns for
+/// it. Requests that have arrived together share the wait. The wait is part of the returned stream,
+/// so the open watches can go on sending meanwhile.
+pub fn prepared<R: Send + 'static, P: Clone + Send + 'static, F: Future<Output = P> + Send + 'static>(
+    requests: BoxStream<'static, R>,
+    prepare: impl Fn(&[R]) -> F + Send + 'static,
+) -> BoxStream<'static, (R, P)> {
+    let groups = requests.ready_chunks(REQUESTS_TOGETHER_MAX).then(move |group| {
+        let wait = prepare(&group);
+        // Box the wait, so that an idle stream takes no memory for it.
+        Box::pin(async move { stream::iter(group.into_iter().zip(std::iter::repeat(wait.await))) })
+    });
+    groups.flatten().boxed()
+}
 
 /// One open watch of a stream.
 pub struct Open<T> {
@@ -82,7 +104,8 @@ impl<W: Wording, T> Turns<W, T> {
         Self { service, mailbox, pause, outbox, unfinished: None, idle_turns: 0, watches, wording: PhantomData }
     }
 
-    /// Starts a watch under a number that no other watch has.
+    /// Starts a watch under a number that no other watch has. It doesn't wait for this member to
+    /// catch up, which would hold up the other watches: see [`prepared`].
     pub async fn begin(
         &mut self,
         number: u64,
@@ -91,17 +114,9 @@ impl<W: Wording, T> Turns<W, T> {
         delivery: Delivery,
         own: T,
     ) -> Result<&Open<T>, ServiceError> {
-        self.await_own_writes().await?;
         let watching = self.service.watch(filter, begin, &self.mailbox, number).await?;
         let open = Open { watching, backlog: Backlog::default(), delivery, own };
         Ok(self.watches.entry(number).insert_entry(open).into_mut())
-    }
-
-    /// Waits until this member has applied and published the writes that it has acknowledged. A new
-    /// watch then begins after those writes, and a progress report includes them.
-    pub fn await_own_writes(&self) -> impl Future<Output = Result<(), ServiceError>> + Send + use<W, T> {
-        let reader = self.service.member().reader.clone();
-        async move { Ok(reader.own_writes_published().await?) }
     }
 
     /// Returns this member's newest revision if all watches have sent every event up to it, and

@@ -27,7 +27,7 @@ impl WatchStream {
     /// Like [`WatchStream::open`], for a stream that has its outbox already.
     pub async fn open_into(outbox: Outbox, service: &Service, filter: Filter, begin: Begin) -> Result<Self> {
         let mailbox = Mailbox::default();
-        service.member().reader.own_writes_published().await?;
+        service.await_own_writes().await?;
         let watching = service.watch(filter, begin, &mailbox, 0).await?;
         Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), outbox, watching })
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::{StreamExt, stream::BoxStream};
 use ringfence_core::{Revision, limits::KEY_BYTES_MAX};
 use ringfence_service::{
-    Freshness, Service,
-    streams::{Open, Turns, Update},
+    Service, ServiceError,
+    streams::{Open, Turns, Update, prepared},
     watch::{Begin, Delivery, End, Filter, Outbox, Portion},
 };
 use tokio::time::{Instant, sleep, sleep_until};
@@ -67,7 +67,24 @@ impl From<Status> for Refused {
 const NO_WATCH: i64 = -1;
 
 /// The client's messages.
-pub type Requests = BoxStream<'static, Result<pb::WatchRequest, Status>>;
+pub type Requests = BoxStream<'static, Received>;
+type Received = Result<pb::WatchRequest, Status>;
+
+/// The newest revision that this member had applied or acknowledged when a request arrived.
+type Arrival = Result<Revision, ServiceError>;
+
+/// Notes the revision at which these requests arrive. A progress report must include that revision.
+fn arrival(service: Service, requests: &[Received]) -> impl Future<Output = Arrival> + use<> {
+    let mut actions = requests.iter().flatten().map(|request| &request.request_union);
+    let wants_progress = actions.any(|action| matches!(action, Some(WatchAction::ProgressRequest(_))));
+    async move {
+        let revision = service.own_revision().await?;
+        if wants_progress {
+            service.await_own_writes().await?;
+        }
+        Ok(revision)
+    }
+}
 
 /// A watch's progress settings.
 #[derive(Clone, Copy)]
@@ -82,7 +99,7 @@ struct Progress {
 pub struct Watches {
     service: Service,
     /// The client's requests; `None` once it has closed its side.
-    requests: Option<Requests>,
+    requests: Option<BoxStream<'static, (Received, Arrival)>>,
     /// The open watches, by their ids cast to unsigned.
     open: Turns<Wording, Progress>,
     /// The next id to try for a watch whose client lets the server choose.
@@ -102,6 +119,8 @@ impl Watches {
     /// Starts without watches, for a client that sends these requests.
     pub fn new(service: Service, requests: Requests, outbox: Outbox) -> Self {
         let (open, progress_at) = (Turns::new(service.clone(), outbox), Instant::now() + PROGRESS_EVERY);
+        let reader = service.clone();
+        let requests = prepared(requests, move |group| arrival(reader.clone(), group));
         let (due, rules_changed) = (Vec::new(), false);
         Self { service, requests: Some(requests), open, next_id: 0, all_asked: false, due, progress_at, rules_changed }
     }
@@ -130,12 +149,12 @@ impl Watches {
             let response = tokio::select! {
                 biased;
                 request = request => match request {
-                    Some(Ok(request)) => match self.request(request).await.transpose() {
+                    Some((Ok(request), arrival)) => match self.request(request, arrival).await.transpose() {
                         Ok(response) => response,
                         Err(status) => return Some(Err(status)),
                     },
                     // The connection is gone, so the client won't receive this status.
-                    Some(Err(status)) => return Some(Err(status)),
+                    Some((Err(status), _)) => return Some(Err(status)),
                     // The client has closed its side, but may keep reading.
                     None => {
                         self.requests = None;
@@ -176,9 +195,13 @@ impl Watches {
         None
     }
 
-    async fn request(&mut self, request: pb::WatchRequest) -> Option<Result<pb::WatchResponse, Status>> {
+    async fn request(
+        &mut self,
+        request: pb::WatchRequest,
+        arrival: Arrival,
+    ) -> Option<Result<pb::WatchResponse, Status>> {
         match request.request_union? {
-            WatchAction::CreateRequest(create) => Some(match self.create(create).await {
+            WatchAction::CreateRequest(create) => Some(match self.create(create, arrival).await {
                 Ok(response) => Ok(response),
                 Err(Refused::ForNow(status)) => {
                     sleep(RETRY_PAUSE).await;
@@ -197,7 +220,7 @@ impl Watches {
             }
             WatchAction::ProgressRequest(_) => {
                 // A member that stops ends the stream instead.
-                self.open.await_own_writes().await.ok()?;
+                arrival.ok()?;
                 self.all_asked = !self.open.watches.is_empty();
                 None
             }
@@ -205,12 +228,8 @@ impl Watches {
     }
 
     /// Creates a watch, or returns the reason for refusing it.
-    async fn create(&mut self, create: pb::WatchCreateRequest) -> Result<pb::WatchResponse, Refused> {
-        let begin = match u64::try_from(create.start_revision) {
-            Ok(0) => Begin::Next,
-            Ok(revision) => Begin::At(revision),
-            Err(_) => return Err(Refused::ForGood(text(COMPACTED))),
-        };
+    async fn create(&mut self, create: pb::WatchCreateRequest, arrival: Arrival) -> Result<pb::WatchResponse, Refused> {
+        let start = u64::try_from(create.start_revision).map_err(|_| Refused::ForGood(text(COMPACTED)))?;
         if create.key.len().max(create.range_end.len()) > KEY_BYTES_MAX {
             return Err(Refused::ForGood(text(TOO_LARGE)));
         }
@@ -222,19 +241,18 @@ impl Watches {
         if self.open.watches.len() >= WATCHES_MAX {
             return Err(Refused::ForGood(text(TOO_MANY_REQUESTS)));
         }
-        if begin == Begin::Next {
-            // Catch up, so that the watch starts after every write that the client has seen
-            // acknowledged. Without a leader, the watch starts at this member's revision.
-            let _ = self.service.fresh(Freshness::Linearizable).await;
+        let now = arrival.map_err(errors::status)?;
+        if start == 0 {
+            // The watch counts against the caller's rate, but a refusal would end it for good.
+            let _ = self.service.count_request();
         }
+        let begin = Begin::At(if start == 0 { now + 1 } else { start });
         let delivery = if create.fragment { Delivery::InParts } else { Delivery::Whole(usize::MAX) };
         let progress = Progress { wanted: create.progress_notify, got_events: false };
-        let opened = self.open.begin(id.cast_unsigned(), filter, begin, delivery, progress).await;
-        let next = opened.map_err(errors::status)?.next_revision();
+        self.open.begin(id.cast_unsigned(), filter, begin, delivery, progress).await.map_err(errors::status)?;
         // A client that loses the stream before the first event resumes from this header's
         // revision.
-        let response = if begin == Begin::Next { self.response(id, next - 1) } else { self.response_now(id) };
-        Ok(pb::WatchResponse { created: true, ..response })
+        Ok(pb::WatchResponse { created: true, ..self.response(id, now) })
     }
 
     /// Returns the watch id that the client chose, or a free id if the client sent 0. Returns

@@ -28,7 +28,7 @@ use ringfence_proto::v1::{
 };
 use ringfence_service::{
     Freshness, Leaving, Service, ServiceError,
-    streams::{Turns, Update},
+    streams::{Turns, Update, prepared},
     watch::{Begin, Delivery, End, Filter, Outbox, Portion},
 };
 use tokio::time::{Instant, sleep_until, timeout};
@@ -51,7 +51,8 @@ const PROGRESS_MS_MIN: u64 = 100;
 const PROGRESS_MS_MAX: u64 = 3_600_000;
 
 /// The client's messages.
-pub type Requests = BoxStream<'static, Result<v1::WatchRequest, Status>>;
+pub type Requests = BoxStream<'static, Received>;
+type Received = Result<v1::WatchRequest, Status>;
 /// The answers to the client.
 pub type Responses = BoxStream<'static, Sent>;
 type Sent = Result<v1::WatchResponse, Status>;
@@ -187,11 +188,39 @@ impl Progress {
     }
 }
 
+/// Whether this member has caught up far enough to begin a request's watch.
+type CaughtUp = Result<(), ServiceError>;
+
+fn begin_of(create: &v1::WatchCreate) -> Begin {
+    match create.start_revision {
+        _ if create.snapshot => Begin::Snapshot,
+        0 => Begin::Next,
+        revision => Begin::At(revision),
+    }
+}
+
+/// Catches up for the watches that these requests create. A watch that names no revision must start
+/// after every write that the client has seen acknowledged.
+fn catch_up(service: Service, requests: &[Received]) -> impl Future<Output = CaughtUp> + use<> {
+    let mut begins = requests.iter().flatten().filter_map(|request| match &request.request {
+        Some(watch_request::Request::Create(create)) => Some(begin_of(create)),
+        _ => None,
+    });
+    let creates = begins.clone().next().is_some();
+    let needs_leader = begins.any(|begin| !matches!(begin, Begin::At(_)));
+    async move {
+        if needs_leader {
+            service.fresh(Freshness::Linearizable).await?;
+        }
+        if creates { service.await_own_writes().await } else { Ok(()) }
+    }
+}
+
 /// The open watches of one stream.
 struct Session {
     service: Service,
     /// `None` once the client has closed its side.
-    requests: Option<Requests>,
+    requests: Option<BoxStream<'static, (Received, CaughtUp)>>,
     open: Turns<GrpcWording, Progress>,
     /// The next time to look at each watch's progress timer, with the watch's id.
     timers: BTreeSet<(Instant, u64)>,
@@ -204,6 +233,8 @@ struct Session {
 impl Session {
     fn new(service: Service, requests: Requests, delivery: Delivery, outbox: Outbox) -> Self {
         let open = Turns::new(service.clone(), outbox);
+        let reader = service.uncounted();
+        let requests = prepared(requests, move |group| catch_up(reader.clone(), group));
         Self { service, requests: Some(requests), open, timers: BTreeSet::new(), owed: Vec::new(), delivery }
     }
 
@@ -228,9 +259,9 @@ impl Session {
         tokio::select! {
             biased;
             request = request => match request {
-                Some(Ok(request)) => ControlFlow::Continue(self.request(request).await),
+                Some((Ok(request), caught_up)) => ControlFlow::Continue(self.request(request, caught_up).await),
                 // If the connection is gone, this status is simply dropped.
-                Some(Err(status)) => ControlFlow::Break(Some(errors::requests_ended(status, MESSAGE_BYTES_MAX))),
+                Some((Err(status), _)) => ControlFlow::Break(Some(errors::requests_ended(status, MESSAGE_BYTES_MAX))),
                 // The client has closed its side, but may keep reading.
                 None => {
                     self.requests = None;
@@ -242,11 +273,11 @@ impl Session {
         }
     }
 
-    async fn request(&mut self, request: v1::WatchRequest) -> Option<v1::WatchResponse> {
+    async fn request(&mut self, request: v1::WatchRequest, caught_up: CaughtUp) -> Option<v1::WatchResponse> {
         match request.request {
             Some(watch_request::Request::Create(create)) => {
                 let id = create.watch_id;
-                Some(match self.create(create).await {
+                Some(match self.create(create, caught_up).await {
                     Ok(start_revision) => self.answer(id, Answer::Created(v1::WatchCreated { start_revision })),
                     Err(canceled) => self.answer(id, Answer::Canceled(canceled)),
                 })
@@ -266,18 +297,12 @@ impl Session {
         }
     }
 
-    async fn create(&mut self, create: v1::WatchCreate) -> Result<u64, v1::WatchCanceled> {
+    async fn create(&mut self, create: v1::WatchCreate, caught_up: CaughtUp) -> Result<u64, v1::WatchCanceled> {
         let (filter, interval) = self.check(&create).map_err(|why| canceled(Reason::Invalid, &why, 0))?;
-        let begin = match create.start_revision {
-            _ if create.snapshot => Begin::Snapshot,
-            0 => Begin::Next,
-            revision => Begin::At(revision),
-        };
-        if !matches!(begin, Begin::At(_)) {
-            // The watch must start after every write that the client has seen acknowledged.
-            let fresh = self.service.fresh(Freshness::Linearizable).await.map_err(errors::status);
-            fresh.map_err(|status| canceled(Reason::Unavailable, status.message(), create.start_revision))?;
-        }
+        let begin = begin_of(&create);
+        let counted = if matches!(begin, Begin::At(_)) { Ok(()) } else { self.service.count_request() };
+        let admitted = caught_up.and(counted).map_err(errors::status);
+        admitted.map_err(|status| canceled(Reason::Unavailable, status.message(), create.start_revision))?;
         let delivery = if create.fragment { Delivery::InParts } else { self.delivery };
         let due = Instant::now() + interval;
         let progress = Progress { interval, due, timer: due };
