@@ -20,7 +20,11 @@ use tokio::{
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use crate::{last_heard::LastHeard, limits::FIRST_BYTE_TIMEOUT, turns::Turns};
+use crate::{
+    last_heard::LastHeard,
+    limits::{FIRST_BYTE_TIMEOUT, UNSENT_BYTES_MAX},
+    turns::Turns,
+};
 
 /// Counts one connection as open until this guard is dropped.
 pub(crate) struct Counted(Arc<AtomicUsize>);
@@ -101,6 +105,13 @@ impl Connection {
     /// Starts tracking the time of the last read, and returns the tracker.
     pub fn last_heard(&mut self) -> LastHeard {
         self.last_heard.get_or_insert_with(LastHeard::now).clone()
+    }
+
+    /// Makes the writes follow the client's reads closely, so that they show its progress.
+    pub(crate) fn bound_unsent(&self) {
+        if let Err(error) = socket2::SockRef::from(self.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX) {
+            tracing::debug!(%error, "TCP_NOTSENT_LOWAT can't be set");
+        }
     }
 
     /// Reads no more in one turn than the turn allows.

@@ -62,6 +62,10 @@ pub const UNREAD_PATIENCE: Duration = Duration::from_millis(250);
 /// The connection holds at most four pieces of a response that its client doesn't read.
 pub const PIECE_BYTES: usize = 16 << 10;
 
+/// The kernel takes no more from a connection while this many bytes wait unsent. Otherwise it would
+/// take megabytes at once, and a slow reader would look stalled until it had read a third of them.
+pub const UNSENT_BYTES_MAX: u32 = 32 << 10;
+
 /// Maximum number of open requests on an HTTP/2 connection, including those queued behind the limit
 /// on concurrent calls.
 pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;

@@ -1,6 +1,8 @@
-//! Watchers that stop reading, while their large messages would exceed the member's budget.
+//! Clients that stop reading, while their large messages would exceed the member's budget.
 
-use futures::future::join_all;
+use std::time::Duration;
+
+use futures::{future::join_all, stream::FuturesUnordered};
 use ringfence_etcd::proto::etcdserverpb::{self as etcd, watch_request::RequestUnion};
 use ringfence_harness::{
     TestCluster, http,
@@ -8,6 +10,7 @@ use ringfence_harness::{
     wait::{poll, within},
 };
 use ringfence_proto::v1::{watch_request::Request, watch_response::Response, *};
+use tokio::time::timeout;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Streaming, transport::Channel};
 
@@ -54,9 +57,10 @@ async fn next_length(responses: &mut Streaming<WatchResponse>) -> Option<usize> 
 async fn stalled_watchers_give_way_to_one_that_reads() {
     let cluster = TestCluster::of(TestCluster::steady(1).http()).await;
     cluster.level().await;
-    let (mut node, channel) = (cluster.raw(1), narrow(&cluster).await);
+    let mut node = cluster.raw(1);
     let (mut natives, mut etcds) = (Vec::new(), Vec::new());
     for _ in 0..STALLED / 2 {
+        let channel = narrow(&cluster).await;
         natives.push(native(&channel, "large").await);
         etcds.push(of_etcd(&channel, "large").await);
     }
@@ -80,4 +84,28 @@ async fn stalled_watchers_give_way_to_one_that_reads() {
     let lengths = [natives, etcds].concat();
     assert!(lengths.contains(&None), "no stream was aborted");
     assert!(lengths.iter().flatten().all(|length| *length == VALUE_BYTES), "{lengths:?}");
+}
+
+#[tokio::test]
+async fn a_client_with_many_unread_lists_leaves_memory_for_others_and_loses_none() {
+    let (cluster, mut node) = TestCluster::single().await;
+    cluster.level().await;
+    node.put("large", &"v".repeat(VALUE_BYTES)).await.unwrap();
+    let frozen = etcd::kv_client::KvClient::new(narrow(&cluster).await);
+    let range = || etcd::RangeRequest { key: bytes("large"), ..Default::default() };
+    let list = async |_| frozen.clone().range_stream(range()).await.unwrap().into_inner();
+    // They would take 84 MB, and the budget has 64 MiB.
+    let mut lists: FuturesUnordered<_> = (0..60).map(list).collect();
+    let mut unread = vec![within("the first list", lists.next()).await.unwrap()];
+    while let Ok(Some(list)) = timeout(Duration::from_secs(1), lists.next()).await {
+        unread.push(list);
+    }
+    assert!(unread.len() * VALUE_BYTES <= 16 << 20, "one connection holds {} answers", unread.len());
+    assert_eq!(node.get("large").await.unwrap().unwrap().len(), VALUE_BYTES);
+
+    let mut lists = tokio_stream::iter(unread).chain(lists);
+    while let Some(mut list) = within("a list", lists.next()).await {
+        let part = within("its keys", list.message()).await.unwrap().unwrap();
+        assert_eq!(part.range_response.unwrap().kvs[0].value.len(), VALUE_BYTES);
+    }
 }

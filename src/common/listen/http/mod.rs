@@ -1,5 +1,5 @@
 //! Serves the client port's HTTP connections, over HTTP/1.1 or HTTP/2. Each connection runs all of
-//! its calls in one task.
+//! its calls in one task, by which the service's memory budgets recognize it.
 //!
 //! Requests with gRPC's content type go to `calls`. All other requests go to a router, to which
 //! [the protocols add their routes](Answers::requests).
@@ -63,6 +63,7 @@ pub async fn serve<C, F, L>(
                 Some(_) = connections.join_next() => continue,
                 accepted = incoming.next() => accepted,
             };
+            accepted.iter().flatten().for_each(Connection::bound_unsent);
             match accepted {
                 Some(Ok(connection)) if connection.is_link() => {
                     connections.spawn(link(connection, closing.clone()));

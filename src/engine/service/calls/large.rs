@@ -16,6 +16,7 @@ use super::service::{Freshness, Service};
 use crate::{
     access::authorization::Guarded,
     errors::Result,
+    limits::budget::Recipient,
     member::Header,
     reader::{AnswerPermit, LongReads, ReadError, Size},
 };
@@ -116,13 +117,15 @@ impl Service {
         Box::pin(async move {
             let (is_long, budgets) = (self.prepare_large(&query, freshness).await?, self.member().reader.long());
             let (mut capacity, mut held) = (Size::Bytes(0), None);
+            let recipient = Recipient::current();
             loop {
                 let attempt = if is_long {
                     let (service, query, shared) = (self.clone(), query.clone(), budgets.clone());
-                    let read = move || service.look(&query).map(|found| fit::<Q>(&shared, found, capacity, held));
+                    let read =
+                        move || service.look(&query).map(|found| fit::<Q>(&shared, recipient, found, capacity, held));
                     budgets.run(read).await??
                 } else {
-                    fit::<Q>(budgets, self.look(&query)?, capacity, held)
+                    fit::<Q>(budgets, recipient, self.look(&query)?, capacity, held)
                 };
                 capacity = match attempt {
                     Ok(counted) => return Ok(counted),
@@ -161,6 +164,7 @@ impl Service {
 /// new permit from the budget. If the answer doesn't fit, returns its size as the error.
 fn fit<Q: Large>(
     budgets: &LongReads,
+    recipient: Recipient,
     (answer, header): (Q::Answer, Header),
     capacity: Size,
     held: Option<AnswerPermit>,
@@ -170,5 +174,5 @@ fn fit<Q: Large>(
         return Ok(Counted { answer, header, held });
     }
     drop(held);
-    budgets.try_hold(size).map(|held| Counted { answer, header, held }).map_err(|_| size)
+    budgets.try_hold(recipient, size).map(|held| Counted { answer, header, held }).map_err(|_| size)
 }

@@ -1,5 +1,8 @@
 //! The service's timeouts and queue limits. The state's limits are in [`ringfence_core::limits`].
 
+pub(crate) mod budget;
+#[cfg(test)]
+mod budget_tests;
 pub mod history_files;
 pub(crate) mod memory;
 pub(crate) mod pace;

@@ -13,10 +13,14 @@ use ringfence_core::{
     query::{IsSpilled, LargerThan, Range, Select},
 };
 use ringfence_replica::{Replica, blocking};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::errors::ReadError;
-use crate::limits::{READS_WAITING_MAX, RETRY_AFTER_MS, memory};
+use crate::limits::{
+    READS_WAITING_MAX, RETRY_AFTER_MS,
+    budget::{Budget, Recipient, Share},
+    memory,
+};
 
 /// A read that visits more keys than this counts as long. Visiting this many takes about a tenth of
 /// a millisecond.
@@ -57,23 +61,26 @@ pub enum Size {
     ByPages,
 }
 
-/// A limited resource that answers share.
-#[derive(Clone)]
-struct Budget {
-    most: u32,
-    left: Arc<Semaphore>,
-}
-
-impl Budget {
-    fn new(most: usize) -> Self {
-        Self { most: u32::try_from(most).unwrap_or(u32::MAX), left: Arc::new(Semaphore::new(most)) }
-    }
-}
-
 /// A large answer's share of the budget. The share is released when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct AnswerPermit {
-    _bytes: Arc<OwnedSemaphorePermit>,
+pub struct AnswerPermit(Arc<Share>);
+
+impl AnswerPermit {
+    /// Returns `None` if the budget has taken the share back.
+    fn of(share: Share) -> Option<Self> {
+        share.build().then(|| Self(Arc::new(share)))
+    }
+
+    /// Notes that the answer now waits for its client. `abort` must drop the answer. The budget
+    /// calls it if the client stalls while other answers wait.
+    pub fn on_stall(&self, abort: impl FnOnce() + Send + 'static) {
+        self.0.send(Box::new(abort));
+    }
+
+    /// Notes that the connection has taken a piece of the answer.
+    pub fn moved(&self) {
+        self.0.moved();
+    }
 }
 
 impl Default for LongReads {
@@ -120,17 +127,15 @@ impl LongReads {
     /// Reserves budget for an answer of this size. `None` for a small answer, which isn't counted.
     ///
     /// # Errors
-    /// [`ReadError::Overloaded`] if too little budget is left, or other reads are already waiting
-    /// for budget.
+    /// [`ReadError::Overloaded`] if too little budget is left for the running call's connection.
     pub fn hold(&self, bytes: usize) -> Result<Option<AnswerPermit>, ReadError> {
-        self.try_hold(Size::Bytes(bytes))
+        self.try_hold(Recipient::current(), Size::Bytes(bytes))
     }
 
     /// Reserves budget without waiting, like [`LongReads::hold`], for either kind of `Size`.
-    pub(crate) fn try_hold(&self, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
+    pub(crate) fn try_hold(&self, recipient: Recipient, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
         let Some((budget, part)) = self.part(size) else { return Ok(None) };
-        let held = budget.left.clone().try_acquire_many_owned(part).map_err(|_| OVERLOADED)?;
-        Ok(Some(AnswerPermit { _bytes: Arc::new(held) }))
+        budget.try_take(recipient, part).and_then(AnswerPermit::of).map(Some).ok_or(OVERLOADED)
     }
 
     /// Reserves budget like [`LongReads::hold`], but waits until enough budget is free. Cancel
@@ -138,19 +143,21 @@ impl LongReads {
     pub(crate) async fn wait_for(&self, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
         let Some((budget, part)) = self.part(size) else { return Ok(None) };
         let _place = self.waiting.clone().try_acquire_owned().map_err(|_| OVERLOADED)?;
-        let held = budget.left.clone().acquire_many_owned(part).await.map_err(|_| ReadError::Stopping)?;
-        Ok(Some(AnswerPermit { _bytes: Arc::new(held) }))
+        loop {
+            if let Some(held) = AnswerPermit::of(budget.take(Recipient::current(), part).await) {
+                return Ok(Some(held));
+            }
+        }
     }
 
     /// Which budget an answer needs, and how much of it. Small answers need none.
-    fn part(&self, size: Size) -> Option<(&Budget, u32)> {
-        let (budget, part) = match size {
+    fn part(&self, size: Size) -> Option<(&Budget, usize)> {
+        Some(match size {
             Size::Bytes(bytes) if bytes < LARGE_BYTES => return None,
             Size::Bytes(bytes) if bytes <= PAGE_BYTES => (&self.pages, bytes),
             Size::Bytes(bytes) => (&self.lists, bytes),
             Size::ByPages => (&self.by_pages, 1),
-        };
-        Some((budget, u32::try_from(part).unwrap_or(u32::MAX).min(budget.most)))
+        })
     }
 }
 
@@ -195,8 +202,8 @@ mod tests {
     async fn large_answers_hold_their_budget_until_dropped() {
         let long = LongReads::default();
         assert!(long.hold(LARGE_BYTES - 1).unwrap().is_none());
-        let pages: Vec<_> =
-            (0..PAGES_BYTES_MAX / PAGE_BYTES).map(|_| long.hold(PAGE_BYTES).unwrap().unwrap()).collect();
+        let pages: Vec<_> = std::iter::from_fn(|| long.hold(PAGE_BYTES).ok()?).collect();
+        assert_eq!(pages.len() * PAGE_BYTES, PAGES_BYTES_MAX / 4, "one connection's part");
         assert_eq!(long.hold(LARGE_BYTES).unwrap_err(), OVERLOADED);
         assert!(long.hold(1).unwrap().is_none());
         let clone = pages[0].clone();
@@ -215,7 +222,7 @@ mod tests {
         let mut next = Box::pin(long.wait_for(Size::Bytes(usize::MAX)));
         assert!(next.as_mut().now_or_never().is_none());
         assert!(long.hold(PAGE_BYTES).unwrap().is_some());
-        assert!(long.try_hold(Size::ByPages).unwrap().is_some());
+        assert!(long.try_hold(Recipient::current(), Size::ByPages).unwrap().is_some());
         drop(whole);
         assert!(next.await.unwrap().is_some());
     }

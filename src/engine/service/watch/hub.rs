@@ -15,10 +15,11 @@ use super::{
     feed::{Feed, Filter, change_bytes},
     index::Index,
     mailbox::Mailbox,
-    outbox::{Budget, Outbox},
+    outbox::{BUDGET_BYTES, Outbox},
     probation::Probation,
     signals::{Signal, Signals},
 };
+use crate::limits::budget::Budget;
 
 /// The hub sweeps the buffers each time that it has buffered this many bytes. So all buffers
 /// together hold about twice as much at most, however many clients have stopped reading.
@@ -40,7 +41,7 @@ pub struct Hub {
     pub(crate) replica: Arc<Replica>,
     feeds: Mutex<Feeds>,
     pub(super) catch_up: Arc<CatchUp>,
-    budget: Arc<Budget>,
+    budget: Budget,
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
@@ -103,7 +104,7 @@ impl Hub {
             feeds: Mutex::new(Feeds { published: replica.revision(), ..Feeds::default() }),
             replica: replica.clone(),
             catch_up: Arc::new(CatchUp::new(replica.clone())),
-            budget: Arc::default(),
+            budget: Budget::new(BUDGET_BYTES),
             claims: Signals::default(),
             queues: Signals::default(),
             queue_orders: Signals::default(),

@@ -12,6 +12,7 @@ use super::{
     Begin, Hub, Mailbox, Outbox,
     catch_up::{Found, Snapping, Wanted},
     feed::{Feed, Filter, change_bytes},
+    outbox::{MESSAGE_BYTES, SMALL_BYTES},
 };
 
 #[derive(Debug)]
@@ -131,8 +132,8 @@ impl Watching {
     /// Takes the next step, once `outbox` has room for the message. If another step may follow,
     /// queues the watch in the mailbox again. Cancelling it loses the watch's turn, but no event.
     pub async fn step(&mut self, outbox: &Outbox) -> Step {
+        let mut bytes_max = MESSAGE_BYTES;
         loop {
-            let bytes_max = outbox.message_bytes();
             let found = match self.look(bytes_max) {
                 Some(found) => found,
                 None => self.hub.catch_up.read_in_turn(self.wanted(bytes_max)).await,
@@ -142,7 +143,10 @@ impl Watching {
                 return self.take(found);
             }
             drop(found);
-            outbox.reserve(bytes).await;
+            // While the budget is used up, a watch goes on in small messages if it can.
+            if std::mem::replace(&mut bytes_max, SMALL_BYTES) == SMALL_BYTES {
+                outbox.reserve(bytes).await;
+            }
         }
     }
 

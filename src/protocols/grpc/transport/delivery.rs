@@ -19,8 +19,9 @@ use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Status, body::Body};
 
-/// How long a client may read nothing of a large response before the response is aborted.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a client may read nothing of a large answer, even if no other answer needs its memory.
+/// An unfinished list keeps an old state alive.
+const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Arranges for a response to be sent in pieces if it counts against a memory budget. Returns
 /// other responses unchanged.
@@ -51,18 +52,29 @@ struct Outgoing {
     rest: Bytes,
     /// The number of pieces that the connection has taken.
     taken: u64,
-    _held: Option<AnswerPermit>,
+    held: Option<AnswerPermit>,
 }
 
 impl Outgoing {
     fn shared(body: Body, held: Option<AnswerPermit>) -> Arc<Mutex<Self>> {
-        Arc::new(Mutex::new(Self { body: Some(body), rest: Bytes::new(), taken: 0, _held: held }))
+        Arc::new(Mutex::new(Self { body: Some(body), rest: Bytes::new(), taken: 0, held }))
+    }
+
+    /// Returns a function that aborts the response. It doesn't keep the response alive, since the
+    /// response owns the share that stores it.
+    fn aborter(outgoing: &Arc<Mutex<Self>>) -> impl FnOnce() + use<> {
+        let stalled = Arc::downgrade(outgoing);
+        move || {
+            if let Some(outgoing) = stalled.upgrade() {
+                outgoing.lock().abort();
+            }
+        }
     }
 
     /// Frees the response's memory at once. The connection fails the response when it next asks for
     /// a piece.
     fn abort(&mut self) {
-        *self = Self { body: None, rest: Bytes::new(), taken: self.taken, _held: None };
+        *self = Self { body: None, rest: Bytes::new(), taken: self.taken, held: None };
     }
 
     /// Returns the number of pieces sent so far. If that number still equals `seen`, the client has
@@ -94,7 +106,8 @@ struct Delivery {
 
 impl Delivery {
     fn of_answer(body: Body, held: AnswerPermit) -> Self {
-        let outgoing = Outgoing::shared(body, Some(held));
+        let outgoing = Outgoing::shared(body, Some(held.clone()));
+        held.on_stall(Outgoing::aborter(&outgoing));
         let watched = outgoing.clone();
         let mut watcher = JoinSet::new();
         watcher.spawn(async move {
@@ -112,13 +125,7 @@ impl Delivery {
 
     fn of_watches(body: Body, outbox: Outbox) -> Self {
         let outgoing = Outgoing::shared(body, None);
-        // The body owns the outbox, so a strong reference would keep both for ever.
-        let stalled = Arc::downgrade(&outgoing);
-        outbox.on_stall(move || {
-            if let Some(outgoing) = stalled.upgrade() {
-                outgoing.lock().abort();
-            }
-        });
+        outbox.on_stall(Outgoing::aborter(&outgoing));
         Self { outgoing, outbox: Some(outbox), _watcher: None }
     }
 }
@@ -130,6 +137,7 @@ impl HttpBody for Delivery {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut outgoing = self.outgoing.lock();
         outgoing.taken += 1;
+        outgoing.held.iter().for_each(AnswerPermit::moved);
         self.outbox.iter().for_each(Outbox::moved);
         while outgoing.rest.is_empty() {
             let Some(body) = &mut outgoing.body else {

@@ -111,8 +111,11 @@ fn the_buffers_of_unread_watches_are_bounded_together() {
 }
 
 /// A stream whose outbox holds a message, and a flag that is set when the stream is aborted.
-fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool>) {
-    let (outbox, is_aborted) = (cluster.hub.outbox(), Arc::new(AtomicBool::new(false)));
+async fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool>) {
+    // Another task stands for another connection.
+    let hub = cluster.hub.clone();
+    let outbox = tokio::spawn(async move { hub.outbox() }).await.unwrap();
+    let is_aborted = Arc::new(AtomicBool::new(false));
     let flag = is_aborted.clone();
     outbox.on_stall(move || flag.store(true, Ordering::Relaxed));
     assert!(outbox.try_fill(bytes));
@@ -122,8 +125,8 @@ fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool>) {
 #[tokio::test(start_paused = true)]
 async fn a_large_message_waits_for_memory_and_only_a_stalled_stream_is_aborted_for_it() {
     let cluster = FakeCluster::new();
-    let (slow, slow_is_aborted) = holding(&cluster, BUDGET_BYTES / 2);
-    let (stalled, stalled_is_aborted) = holding(&cluster, BUDGET_BYTES / 2);
+    let (slow, slow_is_aborted) = holding(&cluster, BUDGET_BYTES / 2).await;
+    let (stalled, stalled_is_aborted) = holding(&cluster, BUDGET_BYTES / 2).await;
     let (mut watching, outbox) = (cluster.watch(prefix(""), Begin::Next), cluster.hub.outbox());
     let (small, large) = (cluster.put("small", "x"), cluster.put("large", vec![7; MIB / 2]));
     let revisions = |step| match step {
@@ -154,10 +157,10 @@ async fn a_large_message_waits_for_memory_and_only_a_stalled_stream_is_aborted_f
 async fn a_stream_that_ends_or_goes_on_returns_its_share() {
     let cluster = FakeCluster::new();
     let next = cluster.hub.outbox();
-    let (ending, _) = holding(&cluster, usize::MAX);
+    let (ending, _) = holding(&cluster, usize::MAX).await;
     assert!(!next.try_fill(MIB));
     drop(ending);
-    let (going_on, _) = holding(&cluster, usize::MAX);
+    let (going_on, _) = holding(&cluster, usize::MAX).await;
     going_on.empty();
     assert!(next.try_fill(MIB));
 }

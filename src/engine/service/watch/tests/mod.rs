@@ -77,7 +77,7 @@ fn prefix(prefix: &str) -> Span {
 
 fn step(watching: &mut Watching) -> Step {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(watching.step(&Outbox::on(&Arc::default())))
+    runtime.block_on(watching.step(&Outbox::on(&crate::limits::budget::Budget::new(super::outbox::BUDGET_BYTES))))
 }
 
 /// A watch's output: the revision and key of each event, and how the watch ended.
