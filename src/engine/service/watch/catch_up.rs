@@ -18,7 +18,7 @@ use ringfence_core::{
     query::{ChangeOf, Page, Range, Revisions, RevisionsAnswer, Select, Stats},
 };
 use ringfence_replica::Replica;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::feed::{Filter, change_bytes};
 use crate::reader::in_turn;
@@ -129,19 +129,38 @@ impl CatchUp {
 
     /// Waits for a turn, and reads on a blocking thread. Cancel safe.
     pub async fn read_in_turn(self: &Arc<Self>, wanted: Wanted) -> Found {
-        let (this, turn) = (self.clone(), self.turns.clone().acquire_owned().await);
-        let read = in_turn(turn, move || {
-            let (_, state) = this.replica.state();
-            match &wanted.snapping {
-                Some(snapping) => snapshot_part(&state, &wanted, snapping),
-                None => this.history(&state, &wanted).unwrap_or_else(|refusal| Found::refused(&refusal)),
+        match self.clone().queue(wanted).await {
+            Some(found) => found,
+            // The runtime is shutting down, and will drop this task.
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn queue(self: Arc<Self>, wanted: Wanted) -> Option<Found> {
+        if let Ok(turn) = self.turns.clone().try_acquire_owned() {
+            return self.read(turn, wanted).await;
+        }
+        // Another task waits for the turn. Nobody polls this one while its client doesn't read, so
+        // it would keep the turn from all other watches.
+        let (answer, found) = oneshot::channel();
+        ringfence_replica::spawn(async move {
+            let turn = self.turns.clone().acquire_owned().await;
+            if !answer.is_closed() {
+                let _ = answer.send(self.read(turn, wanted).await);
             }
         });
-        match read.await {
-            Ok(found) => found,
-            // The runtime is shutting down, and will drop this task.
-            Err(_) => std::future::pending().await,
-        }
+        found.await.ok()?
+    }
+
+    async fn read(self: Arc<Self>, turn: impl Send + 'static, wanted: Wanted) -> Option<Found> {
+        let read = in_turn(turn, move || {
+            let (_, state) = self.replica.state();
+            match &wanted.snapping {
+                Some(snapping) => snapshot_part(&state, &wanted, snapping),
+                None => self.history(&state, &wanted).unwrap_or_else(|refusal| Found::refused(&refusal)),
+            }
+        });
+        read.await.ok()
     }
 
     fn history(&self, state: &State, Wanted { filter, from, bytes_max, .. }: &Wanted) -> Result<Found, Refusal> {
@@ -174,6 +193,11 @@ impl CatchUp {
             return Ok(own);
         }
         self.searches.lock().revisions(state, span, from)
+    }
+
+    #[cfg(test)]
+    pub fn take_all_turns(&self) -> impl Sized + use<> {
+        self.turns.clone().try_acquire_many_owned(READING_MAX as u32).unwrap()
     }
 
     #[cfg(test)]

@@ -164,3 +164,15 @@ async fn a_stream_that_ends_or_goes_on_returns_its_share() {
     going_on.empty();
     assert!(next.try_fill(MIB));
 }
+
+#[tokio::test]
+async fn watches_that_nobody_polls_keep_no_turn_at_the_history() {
+    let cluster = FakeCluster::new();
+    let revision = cluster.put("k", "v");
+    let resume = async || cluster.watch(prefix(""), Begin::At(revision)).step(&cluster.hub.outbox()).await;
+    let turns = cluster.hub.catch_up.take_all_turns();
+    let mut stalled: Vec<_> = (0..10).map(|_| Box::pin(resume())).collect();
+    assert!(stalled.iter_mut().all(|step| step.now_or_never().is_none()));
+    drop(turns);
+    assert!(matches!(timeout(Duration::from_secs(60), resume()).await, Ok(Step::Events(_))));
+}
