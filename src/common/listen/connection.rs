@@ -23,6 +23,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use crate::{
     last_heard::LastHeard,
     limits::{FIRST_BYTE_TIMEOUT, UNSENT_BYTES_MAX},
+    line::Line,
     turns::Turns,
 };
 
@@ -77,6 +78,7 @@ pub struct Connection {
     last_heard: Option<LastHeard>,
     /// The turns that bound the reads, if the connection takes turns.
     turns: Option<Turns>,
+    pub(crate) line: Line,
     has_written: bool,
     _counted: Counted,
 }
@@ -91,6 +93,7 @@ impl Connection {
             ahead: Vec::new(),
             last_heard: None,
             turns: None,
+            line: Line::default(),
             has_written: false,
             _counted: counted,
         }
@@ -228,7 +231,12 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        on_wire!(self, stream => Pin::new(stream).poll_write_vectored(context, slices))
+        let written = on_wire!(self, stream => Pin::new(stream).poll_write_vectored(context, slices));
+        // HTTP/1.1 makes only vectored writes.
+        if let Poll::Ready(Ok(1..)) = written {
+            self.line.wrote();
+        }
+        written
     }
 
     /// Returns false for a link, because a link writes from a single buffer, and a plain write is

@@ -22,6 +22,8 @@ mod incoming;
 mod last_heard;
 pub mod limits;
 #[cfg(not(madsim))]
+mod line;
+#[cfg(not(madsim))]
 pub mod messages;
 #[cfg(not(madsim))]
 pub mod open_files;
@@ -35,6 +37,8 @@ mod turns;
 pub use connection::{CertificateName, Connection};
 #[cfg(not(madsim))]
 pub use incoming::{Incoming, bind};
+#[cfg(not(madsim))]
+pub use line::Line;
 #[cfg(madsim)]
 pub use simulated::{CertificateName, Connection, Incoming};
 #[cfg(not(madsim))]

@@ -96,10 +96,14 @@ fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &rin
     let identified =
         tower::util::MapRequestLayer::new(move |request: axum::extract::Request| identify(&callers, request));
     let guard = ringfence_http::Guard::new(members.clone(), settings.http_names.clone(), settings.http_origins.clone());
-    let delivered = tower::util::MapResponseLayer::new(|response: axum::response::Response| {
-        transport::deliver_response(response.map(tonic::body::Body::new))
-    });
     guard
-        .protect(routes.layer(identified).layer(delivered))
+        .protect(routes.layer(identified).layer(axum::middleware::from_fn(deliver)))
         .layer(axum::middleware::from_fn_with_state(service, measured::request))
+}
+
+/// Middleware that sends a response as its client reads it, if it counts against a memory budget.
+#[cfg(not(madsim))]
+async fn deliver(request: axum::extract::Request, next: axum::middleware::Next) -> http::Response<tonic::body::Body> {
+    let http1 = request.extensions().get().filter(|_| request.version() < http::Version::HTTP_2).cloned();
+    transport::deliver_response(next.run(request).await.map(tonic::body::Body::new), http1)
 }

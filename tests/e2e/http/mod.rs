@@ -4,3 +4,4 @@ pub mod api;
 mod history;
 mod holding;
 mod proxies;
+mod streams;

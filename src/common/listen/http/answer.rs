@@ -77,7 +77,7 @@ impl From<Message> for Response<Body> {
     }
 }
 
-/// The body of a response.
+/// The body of a response over HTTP/2.
 ///
 /// It passes a stream's large frame on in pieces, and asks for the next frame only after the last
 /// piece. So the stream's source can count a message as its own until it is polled again.
@@ -160,7 +160,7 @@ fn trailers(failure: Option<&Status>) -> Frame<Bytes> {
 }
 
 /// Asks proxies not to buffer a response whose length is unknown when it begins.
-fn unbuffered(mut response: Response<Body>) -> Response<Body> {
+pub(super) fn unbuffered(mut response: Response<Body>) -> Response<Body> {
     let is_streamed = response.body().size_hint().exact().is_none() && !response.headers().contains_key(CONTENT_LENGTH);
     if is_streamed {
         response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));

@@ -29,7 +29,7 @@ use tower::Service;
 
 use super::{
     admission::{Admission, Kind, Shared},
-    answer::{Answer, Reply},
+    answer::{Answer, Reply, unbuffered},
     authority::{self, Readable},
     idle::HeadTimer,
     pings,
@@ -37,7 +37,7 @@ use super::{
     unary::ENCODING,
 };
 use crate::{
-    CertificateName, Connection,
+    CertificateName, Connection, Line,
     limits::{
         CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL,
         KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, STREAM_WINDOW_BYTES,
@@ -66,11 +66,13 @@ pub struct Answers<C> {
 struct Client {
     address: Option<SocketAddr>,
     certificate_name: Option<CertificateName>,
+    line: Line,
 }
 
 impl Client {
     fn of(connection: &Connection) -> Self {
-        Self { address: connection.tcp().peer_addr().ok(), certificate_name: connection.certificate_name() }
+        let address = connection.tcp().peer_addr().ok();
+        Self { address, certificate_name: connection.certificate_name(), line: connection.line.clone() }
     }
 
     fn attach_certificate_name<B>(&self, request: &mut Request<B>) {
@@ -125,6 +127,7 @@ where
     B: http_body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
 {
     client.attach_certificate_name(&mut request);
+    request.extensions_mut().insert(client.line.clone());
     if let Some(address) = client.address {
         request.extensions_mut().insert(ConnectInfo(address));
     }
@@ -191,18 +194,21 @@ pub async fn run_http1(mut connection: Connection, requests: Router, closing: St
     // Use TCP keepalive to detect a dead client. Only HTTP/1.1 needs this, since HTTP/2 has pings.
     watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
     let client = Client::of(&connection);
-    let service = service_fn(move |request| {
-        route(&requests, request, &client).map(|response| Ok::<_, Infallible>(Answer::Response(response).reply(None)))
-    });
+    let line = client.line.clone();
+    let service =
+        service_fn(move |request| route(&requests, request, &client).map(unbuffered).map(Ok::<_, Infallible>));
     let http = http1::Builder::new()
         .timer(HeadTimer::new(connection.last_heard()))
         .header_read_timeout(IDLE_TIMEOUT)
         .max_buf_size(HTTP1_BUFFER_BYTES)
+        // Otherwise `hyper` copies each chunk into a buffer that never shrinks.
+        .writev(true)
         .serve_connection(TokioIo::new(connection), service);
     let mut http = pin!(http);
     tokio::select! {
         biased;
         ended = &mut http => return Ok(ended?),
+        () = line.until_cut() => return Ok(()),
         () = closing.wait() => http.as_mut().graceful_shutdown(),
     }
     Ok(http.await?)

@@ -14,10 +14,12 @@ use bytes::Bytes;
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
-use ringfence_listen::{http::Answer, limits::PIECE_BYTES, messages::Messages};
+use ringfence_listen::{Line, http::Answer, limits::PIECE_BYTES, messages::Messages};
 use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Status, body::Body};
+
+use super::chunks::Chunks;
 
 /// How long a client may read nothing of a large answer, even if no other answer needs its memory.
 /// An unfinished list keeps an old state alive.
@@ -26,20 +28,24 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// Arranges for a response to be sent in pieces if it counts against a memory budget. Returns
 /// other responses unchanged.
 pub fn deliver(answer: Answer) -> Answer {
-    Answer::Response(deliver_response(match answer {
+    let response = match answer {
         Answer::Unary(Ok(message)) if message.extensions.get::<AnswerPermit>().is_some() => message.into(),
         Answer::Response(response) => response,
         small => return small,
-    }))
+    };
+    Answer::Response(deliver_response(response, None))
 }
 
-/// Like [`deliver`], for a response of any protocol.
-pub fn deliver_response(response: Response<Body>) -> Response<Body> {
+/// Like [`deliver`], for a response of any protocol. `http1` is the connection, if it is HTTP/1.1.
+pub fn deliver_response(response: Response<Body>, http1: Option<Line>) -> Response<Body> {
     let (mut head, body) = response.into_parts();
     let body = Messages::take(&mut head.extensions).map_or(body, Messages::into_body);
     let body = match (head.extensions.remove::<AnswerPermit>(), head.extensions.remove::<Outbox>()) {
         (Some(held), _) => Body::new(Delivery::of_answer(body, held)),
-        (None, Some(outbox)) => Body::new(Delivery::of_watches(body, outbox)),
+        (None, Some(outbox)) => match http1 {
+            Some(line) => Body::new(Chunks::new(body, outbox, line)),
+            None => Body::new(Delivery::of_watches(body, outbox)),
+        },
         (None, None) => body,
     };
     Response::from_parts(head, body)

@@ -7,6 +7,8 @@
 #[cfg(not(madsim))]
 mod calls;
 #[cfg(not(madsim))]
+mod chunks;
+#[cfg(not(madsim))]
 mod deadline;
 #[cfg(not(madsim))]
 mod delivery;
