@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use http::Response;
-use http_body::{Body as HttpBody, Frame};
+use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
 use ringfence_listen::{Line, http::Answer, limits::PIECE_BYTES, messages::Messages};
 use ringfence_service::{reader::AnswerPermit, watch::Outbox};
@@ -157,6 +157,12 @@ impl HttpBody for Delivery {
             }
         }
         Poll::Ready(Some(Ok(Frame::data(outgoing.piece()))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let outgoing = self.outgoing.lock();
+        let left = outgoing.body.as_ref().and_then(|body| body.size_hint().exact());
+        left.map_or_else(SizeHint::new, |left| SizeHint::with_exact(left + outgoing.rest.len() as u64))
     }
 }
 

@@ -1,8 +1,11 @@
 //! Keys: `/v1/kv/KEY`, and `/v1/kv/PREFIX/` for all keys with a prefix.
 
-use axum::http::{
-    HeaderValue, Method, StatusCode,
-    header::{ACCEPT, ETAG, IF_MATCH, IF_NONE_MATCH, LINK, VARY},
+use axum::{
+    http::{
+        HeaderValue, Method, StatusCode,
+        header::{ACCEPT, ETAG, IF_MATCH, IF_NONE_MATCH, LINK, VARY},
+    },
+    response::Response,
 };
 use bytes::Bytes;
 use ringfence_core::{
@@ -12,6 +15,7 @@ use ringfence_core::{
 };
 use ringfence_service::{
     large::Counted,
+    reader::AnswerPermit,
     writes::{self, If},
 };
 use schemars::JsonSchema;
@@ -162,7 +166,7 @@ async fn get(ask: Ask) -> Answer {
         revision: ask.params.number(&REVISION).unwrap_or(0),
         ..Range::new(Select::Span(Span::Key(ask.name.clone())))
     };
-    let (answer, header) = ask.service.read_range(range, ask.freshness()).await?;
+    let Counted { answer, header, held } = ask.service.read_in_turn(range, ask.freshness()).await?;
     let Some(key) = answer.keys.first() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_KEY", "there is no such key"));
     };
@@ -176,18 +180,27 @@ async fn get(ask: Ask) -> Answer {
     if accepted.is_none() && accepts(&ask.headers, JSON) {
         let read = Found::Key(Read { key: key.into(), revision: header.revision });
         let body = serde_json::to_vec(&read).map_err(|_| Problem::unexpected())?;
-        return Ok(ask.unless_known(&body, tag(key.mod_revision, TAG_OF_JSON), JSON, &varies));
+        return Ok(holding(ask.unless_known(&body, tag(key.mod_revision, TAG_OF_JSON), JSON, &varies), held));
     }
-    Ok(ask.unless_known(&key.value, tag(key.mod_revision, ""), accepted.unwrap_or(fitting[0]), &varies))
+    Ok(holding(ask.unless_known(&key.value, tag(key.mod_revision, ""), accepted.unwrap_or(fitting[0]), &varies), held))
+}
+
+/// Makes a large response keep its share of the memory budget until it is sent.
+fn holding(mut response: Response, held: Option<AnswerPermit>) -> Response {
+    if let Some(held) = held {
+        response.extensions_mut().insert(held);
+    }
+    response
 }
 
 async fn history(ask: Ask) -> Answer {
     let limit = ask.limit().min(HISTORY_VERSIONS_MAX);
     let query = (KeyHistory { key: ask.name.clone(), limit }, Stats);
-    let Counted { answer: (answer, _), header, .. } = ask.service.read_in_turn(query, ask.freshness()).await?;
+    let Counted { answer: (answer, _), header, held } = ask.service.read_in_turn(query, ask.freshness()).await?;
     let version = |version: &KeyVersion| Version { key: version.into(), deleted: version.deleted };
     let versions = answer.versions.iter().map(version).collect();
-    ask.found(&Found::Versions(Versions { versions, more: answer.more, revision: header.revision }))
+    let found = Found::Versions(Versions { versions, more: answer.more, revision: header.revision });
+    Ok(holding(ask.found(&found)?, held))
 }
 
 /// Returns the key prefix that the request selects. The prefix includes the trailing slash, which
