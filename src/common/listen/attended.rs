@@ -14,7 +14,7 @@ use tonic::{
     transport::NamedService,
 };
 
-use crate::limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use crate::limits::SHORT_SILENCE_MAX;
 
 /// Reports each message of a call on a link to the simulation.
 pub fn noted<M: Any>(
@@ -74,7 +74,8 @@ where
         // Only unary calls carry a `Caller`. For streams, the simulated transport itself reports
         // cancellation.
         let Some(caller) = caller else { return answer };
-        let attended = caller.attend(KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT, answer);
+        // A simulated run would end before the real transport's `SILENCE_MAX`.
+        let attended = caller.attend(SHORT_SILENCE_MAX, answer);
         Box::pin(async move {
             let answer = match time {
                 Some(time) => tokio::time::timeout(time, attended).await.map_err(|_| late())?,

@@ -9,6 +9,7 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
 use ringfence_metrics::CONNECTIONS;
@@ -22,7 +23,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::{
     last_heard::LastHeard,
-    limits::{FIRST_BYTE_TIMEOUT, UNSENT_BYTES_MAX},
+    limits::{FIRST_BYTE_TIMEOUT, SHORT_SILENCE_MAX, SILENCE_MAX, UNSENT_BYTES_MAX},
     line::Line,
     turns::Turns,
 };
@@ -79,6 +80,8 @@ pub struct Connection {
     /// The turns that bound the reads, if the connection takes turns.
     turns: Option<Turns>,
     pub(crate) line: Line,
+    /// Whether the socket has the short timeout of a connection that holds a lock.
+    holds_lock: bool,
     has_written: bool,
     _counted: Counted,
 }
@@ -94,6 +97,7 @@ impl Connection {
             last_heard: None,
             turns: None,
             line: Line::default(),
+            holds_lock: false,
             has_written: false,
             _counted: counted,
         }
@@ -114,6 +118,13 @@ impl Connection {
     pub(crate) fn bound_unsent(&self) {
         if let Err(error) = socket2::SockRef::from(self.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX) {
             tracing::debug!(%error, "TCP_NOTSENT_LOWAT can't be set");
+        }
+    }
+
+    /// Makes the kernel close the connection if the client acknowledges nothing for this long.
+    pub(crate) fn watch_over(&self, silence: Duration) {
+        if let Err(error) = ringfence_link::watch_over(self.tcp(), silence) {
+            tracing::debug!(%error, "TCP's keepalive can't be set");
         }
     }
 
@@ -219,11 +230,7 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.has_written = true;
-        let written = on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes));
-        if let (Some(heard), Poll::Ready(Ok(count))) = (&self.last_heard, &written) {
-            heard.wrote(*count);
-        }
-        written
+        on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -254,10 +261,35 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // `hyper` flushes each time that it has polled the handlers.
+        if self.holds_lock != self.line.holds_lock() {
+            self.holds_lock = !self.holds_lock;
+            self.watch_over(if self.holds_lock { SHORT_SILENCE_MAX } else { SILENCE_MAX });
+        }
         on_wire!(self, stream => Pin::new(stream).poll_flush(context))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         on_wire!(self, stream => Pin::new(stream).poll_shutdown(context))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncWriteExt, net::TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_timeout_is_short_only_while_the_connection_holds_a_lock() {
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
+        let mut connection = Connection::new(Wire::Plain(stream), false, Counted::new(&Arc::default()));
+        let mut locks = vec![connection.line.hold_lock(), connection.line.hold_lock()];
+        for expected in [SHORT_SILENCE_MAX, SHORT_SILENCE_MAX, SILENCE_MAX] {
+            connection.flush().await.unwrap();
+            assert_eq!(socket2::SockRef::from(connection.tcp()).tcp_user_timeout().unwrap(), Some(expected));
+            locks.pop();
+        }
     }
 }

@@ -77,19 +77,17 @@ pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(75);
 /// The timeout for a TLS handshake, and for the preface of a link.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The interval at which a silent client is pinged, so that the calls and connections of a dead
-/// machine don't stay open.
+/// The interval at which a silent HTTP/2 client is pinged, which also keeps proxies from closing
+/// its connection.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The timeout for a client's answer to a keepalive ping.
-pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a client may leave a ping, data or TCP's keepalive unanswered before its connection
+/// closes. This only frees a dead client's memory: its leases free its locks. Many clients never
+/// reopen a watch, so the time outlasts a busy program and the backlog of a narrow link.
+pub const SILENCE_MAX: Duration = Duration::from_secs(300);
 
-/// A ping waits behind earlier answers in buffers that the server can't see. Its timeout begins
-/// when a link of this rate would have delivered them.
-pub const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
-
-/// The longest such delay, which bounds how long a busy client's death goes unnoticed.
-pub const BACKLOG_TIME_MAX: Duration = Duration::from_secs(60);
+/// The same for a connection that itself holds a lock, and for a link, whose client reconnects.
+pub const SHORT_SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Maximum number of streams that a client may reset before the server has accepted them. Beyond
 /// this number, the server closes the connection, as a defence against the rapid reset attack. The

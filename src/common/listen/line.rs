@@ -13,9 +13,22 @@ pub struct Line(Arc<State>);
 struct State {
     on_write: Mutex<Option<Box<dyn Fn() + Send>>>,
     cut: Notify,
+    /// Each lock that the connection holds has a clone.
+    locks: Arc<()>,
 }
 
 impl Line {
+    /// Notes that the connection itself holds a lock, until the result is dropped. Meanwhile it
+    /// notices a vanished client within [`crate::limits::SHORT_SILENCE_MAX`].
+    #[must_use]
+    pub fn hold_lock(&self) -> impl Send + Sync + use<> {
+        self.0.locks.clone()
+    }
+
+    pub(crate) fn holds_lock(&self) -> bool {
+        Arc::strong_count(&self.0.locks) > 1
+    }
+
     /// Sets or removes the function that runs whenever an HTTP/1.1 connection has written bytes.
     pub fn on_write(&self, report: Option<Box<dyn Fn() + Send>>) {
         *self.0.on_write.lock() = report;

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// At this rate a value takes 17 s: more than a lease, a call's deadline and every ping's timeout.
+/// At this rate a value takes 17 s: more than a lease, and than each of the client's timeouts.
 const BYTES_PER_SECOND: u32 = 30_000;
 const VALUE_BYTES: usize = 510_000;
 

@@ -84,3 +84,19 @@ async fn an_unread_chunk_counts_in_the_budget_until_its_connection_is_closed() {
     let whole = lengths.iter().flatten().filter(|length| **length > VALUE_BYTES).count();
     assert!((134..140).contains(&whole), "{lengths:?}");
 }
+
+#[cfg(feature = "slow")]
+#[tokio::test]
+async fn a_busy_client_keeps_its_watches_over_both_versions_of_http() {
+    use ringfence_proto::v1::watch_response::Response;
+
+    let (cluster, mut node) = TestCluster::single().await;
+    let mut plain = Watch::of_etcd(&cluster).await;
+    let (_requests, mut grpc) = crate::faults::abuse::watch(&mut cluster.raw(1), "other").await;
+    node.put("k", &"v".repeat(VALUE_BYTES)).await.unwrap();
+    // This blocks the runtime's only thread, so no ping gets an answer.
+    std::thread::sleep(std::time::Duration::from_secs(20));
+    cluster.raw(1).put("other", "v").await.unwrap();
+    while !matches!(within("the event", grpc.message()).await.unwrap().unwrap().response, Some(Response::Events(_))) {}
+    assert!(plain.chunk().await.unwrap().len() > VALUE_BYTES);
+}

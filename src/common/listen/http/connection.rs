@@ -1,14 +1,6 @@
 //! Serves one connection, over HTTP/2 or HTTP/1.1, and routes its requests to their handlers.
 
-use std::{
-    convert::Infallible,
-    future::poll_fn,
-    net::SocketAddr,
-    pin::pin,
-    sync::Arc,
-    task::Poll,
-    time::{Duration, SystemTime},
-};
+use std::{convert::Infallible, future::poll_fn, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::SystemTime};
 
 use axum::{Router, extract::ConnectInfo};
 use futures::{FutureExt, future::BoxFuture};
@@ -22,7 +14,6 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ringfence_link::watch_over;
 use ringfence_stopping::Stopping;
 use tonic::body::Body;
 use tower::Service;
@@ -32,7 +23,6 @@ use super::{
     answer::{Answer, Reply, unbuffered},
     authority::{self, Readable},
     idle::HeadTimer,
-    pings,
     request::RequestBody,
     unary::ENCODING,
 };
@@ -40,7 +30,7 @@ use crate::{
     CertificateName, Connection, Line,
     limits::{
         CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL,
-        KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, STREAM_WINDOW_BYTES,
+        PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, SILENCE_MAX, STREAM_WINDOW_BYTES,
     },
     turns::{Calls, Turns},
 };
@@ -139,8 +129,7 @@ fn settings(turns: Turns) -> http2::Builder<Turns> {
     settings
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_INTERVAL)
-        // `hyper` only sends the pings. Its timeout can't tell a slow client from a silent one.
-        .keep_alive_timeout(Duration::from_secs(24 * 3600))
+        .keep_alive_timeout(SILENCE_MAX)
         .auto_date_header(false)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -165,7 +154,6 @@ where
 {
     let mut calls = Calls::default();
     connection.read_in(calls.turns());
-    let mut gone = pin!(pings::unanswered(connection.last_heard()));
     let served =
         Arc::new(Served { answers, client: Client::of(&connection), admission: Admission::new(shared, calls.turns()) });
     let service = service_fn(move |request| served.clone().answer(request));
@@ -183,7 +171,7 @@ where
                 return Poll::Ready(ended);
             }
             if !calls.has_new() {
-                return gone.as_mut().poll(context).map(Ok);
+                return Poll::Pending;
             }
         }
     })
@@ -191,8 +179,6 @@ where
 }
 
 pub async fn run_http1(mut connection: Connection, requests: Router, closing: Stopping) -> Result<(), axum::BoxError> {
-    // Use TCP keepalive to detect a dead client. Only HTTP/1.1 needs this, since HTTP/2 has pings.
-    watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
     let client = Client::of(&connection);
     let line = client.line.clone();
     let service =

@@ -15,7 +15,6 @@ mod answer;
 mod authority;
 mod connection;
 mod idle;
-mod pings;
 mod request;
 pub mod unary;
 
@@ -34,7 +33,7 @@ pub use self::{
     connection::Answers,
     request::{RequestBody, is_overloaded},
 };
-use crate::Connection;
+use crate::{Connection, limits::SILENCE_MAX};
 
 /// The first bytes from an HTTP/2 client. No HTTP/1.1 method begins with them.
 const BEGINNING: &[u8] = b"PRI";
@@ -86,6 +85,7 @@ where
     C: Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
     F: Future<Output = Answer> + Send + 'static,
 {
+    connection.watch_over(SILENCE_MAX);
     let ended: Result<(), axum::BoxError> = match speaks_http2(&mut connection).await {
         Ok(true) => connection::run(connection, answers, shared, closing).await.map_err(Into::into),
         Ok(false) => connection::run_http1(connection, answers.requests, closing).await,

@@ -6,7 +6,7 @@ use std::io;
 use ringfence_link::{Kind, TcpStream, bound_unread, preface, watch_over};
 use ringfence_listen::{
     Connection,
-    limits::{HANDSHAKE_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT},
+    limits::{HANDSHAKE_TIMEOUT, SHORT_SILENCE_MAX},
 };
 use ringfence_replica::Stopping;
 use ringfence_service::Service;
@@ -70,7 +70,7 @@ async fn shake_hands(connection: &mut Connection) -> io::Result<Option<(Kind, Op
 /// Sets the socket options that limit the cost of a client that stops reading or disappears.
 fn prepare(stream: &TcpStream, kind: Kind) -> io::Result<()> {
     if kind != Kind::Watches {
-        return watch_over(stream, KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT);
+        return watch_over(stream, SHORT_SILENCE_MAX);
     }
     bound_unread(stream, LINK_UNREAD_BYTES)?;
     watch_over(stream, LINK_UNREAD_MAX)

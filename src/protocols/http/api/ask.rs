@@ -17,6 +17,7 @@ use ringfence_core::{
     levels::LEVEL_NEWEST,
     limits::{self, OWNER_BYTES_MAX},
 };
+use ringfence_listen::Line;
 use ringfence_service::{Freshness, Service};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -69,6 +70,8 @@ pub struct Ask {
     pub headers: HeaderMap,
     /// The client's address.
     pub peer: Option<SocketAddr>,
+    /// The client's connection.
+    pub line: Option<Line>,
     /// The unread body. The mutex only makes the request `Sync`.
     pub body: Mutex<Body>,
 }

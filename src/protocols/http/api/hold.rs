@@ -19,6 +19,7 @@ use axum::{
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use ringfence_core::{ATTEMPT_DRAWN, Claim, Mode, SessionId, limits::PERMITS_MAX};
+use ringfence_listen::Line;
 use ringfence_proto::claims::priority_suffix;
 use ringfence_service::{
     streams::{Hold, HoldEvent},
@@ -120,6 +121,7 @@ pub async fn hold(mut ask: Ask) -> Answer {
     let (first, wait) = claim(&mut ask, random_session_id()).await?;
     let (ttl_ms, owner) = session(&ask)?;
     let claims = claims(&ask, first);
+    let short_timeout = ask.line.as_ref().map(Line::hold_lock);
     let mut hold = Hold::acquire(&ask.service, claims, ttl_ms, owner, wait).await?;
     if let Some(limit) = max_hold {
         hold.max_hold(limit);
@@ -144,6 +146,9 @@ pub async fn hold(mut ask: Ask) -> Answer {
             Err(why) => (Ok(format!("lost: {why}\n")), None),
         })
     }));
+    let lines = lines.inspect(move |_| {
+        let _kept_until_the_response_ends = &short_timeout;
+    });
     let head = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "no-store")];
     Ok((head, Body::from_stream(lines)).into_response())
 }

@@ -121,6 +121,7 @@ fn ask(frontend: Frontend, name: Bytes, params: Params, request: Parts, body: Bo
         params,
         uri: (request.uri.path().to_owned(), request.uri.query().unwrap_or_default().to_owned()),
         peer: request.extensions.get::<ConnectInfo<SocketAddr>>().map(|connected| connected.0),
+        line: request.extensions.get().cloned(),
         headers: request.headers,
         body: Mutex::new(body),
     }
