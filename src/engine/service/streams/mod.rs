@@ -5,6 +5,7 @@ mod held_claim;
 mod leaders;
 mod multiplex;
 mod pages;
+mod starved;
 mod watch;
 
 pub use self::{

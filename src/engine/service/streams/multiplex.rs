@@ -8,8 +8,10 @@ use futures::{
 };
 use ringfence_core::{KeyVersion, Revision};
 
+use super::starved::Starved;
 use crate::{
     Service, ServiceError,
+    limits::budget::Share,
     watch::{
         Backlog, Begin, Delivery, End, Filter, Mailbox, Outbox, Pause, Portion, Step, TooLarge, Watching, Wording,
     },
@@ -91,6 +93,9 @@ pub struct Turns<W, T> {
     /// The watch whose backlog has more messages. No other watch gets a turn until they are sent,
     /// so that the outbox counts all that the stream holds.
     unfinished: Option<u64>,
+    starved: Starved,
+    /// The memory for the `unfinished` watch, if that watch has waited for it.
+    reserved: Option<Share>,
     /// The number of turns since the last update.
     idle_turns: usize,
     /// Removing a watch ends it.
@@ -101,7 +106,18 @@ pub struct Turns<W, T> {
 impl<W: Wording, T> Turns<W, T> {
     pub fn new(service: Service, outbox: Outbox) -> Self {
         let (mailbox, pause, watches) = (Mailbox::default(), Pause::default(), BTreeMap::new());
-        Self { service, mailbox, pause, outbox, unfinished: None, idle_turns: 0, watches, wording: PhantomData }
+        Self {
+            service,
+            mailbox,
+            pause,
+            outbox,
+            unfinished: None,
+            starved: Starved::default(),
+            reserved: None,
+            idle_turns: 0,
+            watches,
+            wording: PhantomData,
+        }
     }
 
     /// Starts a watch under a number that no other watch has. It doesn't wait for this member to
@@ -145,12 +161,20 @@ impl<W: Wording, T> Turns<W, T> {
         }
     }
 
-    /// Waits until [`Self::take`] may return an update. Cancel safe.
-    pub async fn ready(&self) {
-        if self.unfinished.is_none() {
-            self.outbox.empty();
+    /// Waits until [`Self::take`] may return an update, and must be called. Cancel safe.
+    pub async fn ready(&mut self) {
+        if self.unfinished.is_some() {
+            return self.pause.turn(&self.mailbox).await;
         }
-        self.pause.turn(&self.mailbox).await;
+        self.outbox.empty();
+        tokio::select! {
+            biased;
+            (number, share) = self.starved.next(&self.outbox) => {
+                self.unfinished = Some(number);
+                self.reserved = Some(share);
+            }
+            () = self.pause.turn(&self.mailbox) => {}
+        }
     }
 
     /// Returns the next update of the watch whose turn it is, if that watch has an update. Not
@@ -167,9 +191,11 @@ impl<W: Wording, T> Turns<W, T> {
 
     async fn next(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let number = self.unfinished.take().or_else(|| self.mailbox.take())?;
+        let reserved = self.reserved.take();
         let open = self.watches.get_mut(&number)?;
         if open.backlog.next_revision().is_none() {
-            match open.watching.step(&self.outbox).await {
+            let step = open.watching.try_step(&self.outbox, reserved).await;
+            match step.inspect_err(|&bytes| self.starved.add(number, bytes)).ok()? {
                 Step::Idle | Step::Again => return None,
                 Step::Snapshot { revision, keys, complete } => {
                     return Some((number, Update::Snapshot { revision, keys, complete }));

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::limits::budget::{Abort, Budget, Recipient, Share};
@@ -48,8 +49,8 @@ impl Outbox {
     }
 
     /// Counts a message of this size, if that needs no waiting.
-    pub(super) fn try_fill(&self, bytes: usize) -> bool {
-        let reserved = self.0.share.lock().take();
+    pub(super) fn try_fill(&self, bytes: usize, reserved: Option<Share>) -> bool {
+        self.empty();
         if bytes <= SMALL_BYTES {
             return true;
         }
@@ -71,9 +72,9 @@ impl Outbox {
     }
 
     /// Waits for a share for the next [`Outbox::try_fill`] of this size. Cancel safe.
-    pub(super) async fn reserve(&self, bytes: usize) {
-        let share = self.0.budget.take(self.0.recipient, bytes).await;
-        *self.0.share.lock() = Some(share);
+    pub(crate) fn reserve(&self, bytes: usize) -> BoxFuture<'static, Share> {
+        let place = self.0.clone();
+        Box::pin(async move { place.budget.take(place.recipient, bytes).await })
     }
 
     /// Returns the share, once the stream asks for its next message.

@@ -14,6 +14,7 @@ use super::{
     feed::{Feed, Filter, change_bytes},
     outbox::{MESSAGE_BYTES, SMALL_BYTES},
 };
+use crate::limits::budget::Share;
 
 #[derive(Debug)]
 pub enum Step {
@@ -132,20 +133,30 @@ impl Watching {
     /// Takes the next step, once `outbox` has room for the message. If another step may follow,
     /// queues the watch in the mailbox again. Cancelling it loses the watch's turn, but no event.
     pub async fn step(&mut self, outbox: &Outbox) -> Step {
-        let mut bytes_max = MESSAGE_BYTES;
+        let mut reserved = None;
+        loop {
+            match self.try_step(outbox, reserved).await {
+                Ok(step) => return step,
+                Err(bytes) => reserved = Some(outbox.reserve(bytes).await),
+            }
+        }
+    }
+
+    /// Takes the next step, or returns the bytes to reserve for it. While the budget is used up, a
+    /// watch goes on in small messages if it can.
+    pub(crate) async fn try_step(&mut self, outbox: &Outbox, mut reserved: Option<Share>) -> Result<Step, usize> {
+        let mut bytes_max = if reserved.is_some() { SMALL_BYTES } else { MESSAGE_BYTES };
         loop {
             let found = match self.look(bytes_max) {
                 Some(found) => found,
                 None => self.hub.catch_up.read_in_turn(self.wanted(bytes_max)).await,
             };
             let bytes = found.bytes();
-            if outbox.try_fill(bytes) {
-                return self.take(found);
+            if outbox.try_fill(bytes, reserved.take()) {
+                return Ok(self.take(found));
             }
-            drop(found);
-            // While the budget is used up, a watch goes on in small messages if it can.
             if std::mem::replace(&mut bytes_max, SMALL_BYTES) == SMALL_BYTES {
-                outbox.reserve(bytes).await;
+                return Err(bytes);
             }
         }
     }

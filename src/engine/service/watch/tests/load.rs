@@ -8,7 +8,11 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::watch::{hub::SWEEP_BYTES, outbox::BUDGET_BYTES};
+use crate::{
+    fake::service_at,
+    streams::{Turns, Update},
+    watch::{Delivery, Wording, hub::SWEEP_BYTES, outbox::BUDGET_BYTES},
+};
 
 const MIB: usize = 1 << 20;
 
@@ -118,7 +122,7 @@ async fn holding(cluster: &FakeCluster, bytes: usize) -> (Outbox, Arc<AtomicBool
     let is_aborted = Arc::new(AtomicBool::new(false));
     let flag = is_aborted.clone();
     outbox.on_stall(move || flag.store(true, Ordering::Relaxed));
-    assert!(outbox.try_fill(bytes));
+    assert!(outbox.try_fill(bytes, None));
     (outbox, is_aborted)
 }
 
@@ -158,11 +162,11 @@ async fn a_stream_that_ends_or_goes_on_returns_its_share() {
     let cluster = FakeCluster::new();
     let next = cluster.hub.outbox();
     let (ending, _) = holding(&cluster, usize::MAX).await;
-    assert!(!next.try_fill(MIB));
+    assert!(!next.try_fill(MIB, None));
     drop(ending);
     let (going_on, _) = holding(&cluster, usize::MAX).await;
     going_on.empty();
-    assert!(next.try_fill(MIB));
+    assert!(next.try_fill(MIB, None));
 }
 
 #[tokio::test]
@@ -175,4 +179,44 @@ async fn watches_that_nobody_polls_keep_no_turn_at_the_history() {
     assert!(stalled.iter_mut().all(|step| step.now_or_never().is_none()));
     drop(turns);
     assert!(matches!(timeout(Duration::from_secs(60), resume()).await, Ok(Step::Events(_))));
+}
+
+/// Words an event as the length of its value.
+struct Lengths;
+
+impl Wording for Lengths {
+    const PART_BYTES: usize = MIB;
+    const PREV_BYTES_MAX: usize = 0;
+    const PREV_BYTES_IN_PARTS_MAX: usize = 0;
+    type Event = usize;
+
+    fn event(event: &ringfence_core::Event, _with_prev: bool) -> usize {
+        event.value_bytes()
+    }
+
+    fn bytes(length: &usize) -> usize {
+        *length
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_event_passes_a_large_one_that_waits_on_the_same_stream() {
+    let (cluster, service) = service_at(2);
+    let other = service.outbox();
+    assert!(other.try_fill(BUDGET_BYTES, None));
+    let mut stream = Turns::<Lengths, ()>::new(service.clone(), service.outbox());
+    for (number, key, length) in [(1, "large", MIB / 2), (2, "small", 1)] {
+        stream.begin(number, filter(prefix(key)), Begin::Next, Delivery::InParts, ()).await.unwrap();
+        cluster.apply([txn([put(key, vec![7; length])])]);
+    }
+    let next = async |stream: &mut Turns<Lengths, ()>| loop {
+        stream.ready().await;
+        if let Some((_, Update::Events(portion))) = stream.take().await {
+            return portion.events;
+        }
+    };
+    assert_eq!(next(&mut stream).await, [1]);
+    assert_eq!(stream.all_sent(), None, "progress must not pass the large event");
+    drop(other);
+    assert_eq!(next(&mut stream).await, [MIB / 2]);
 }
