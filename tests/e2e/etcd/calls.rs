@@ -262,3 +262,17 @@ async fn a_numbered_write_is_done_once() {
     }
     assert_eq!(calls.get("a").await.unwrap().version, 2);
 }
+
+#[tokio::test]
+async fn a_range_in_a_transaction_names_the_revision_that_it_shows() {
+    let mut calls = Calls::start().await;
+    let before = calls.put("a", "1").await;
+    let success = vec![RequestOp { request: Some(Op::RequestPut(put("a", "2"))) }];
+    let nested = Op::RequestTxn(TxnRequest { success, ..Default::default() });
+    let done = calls.txn(vec![], vec![Op::RequestRange(one("a")), nested, Op::RequestRange(one("a"))]).await.unwrap();
+    let shown = done.responses.into_iter().filter_map(|op| match op.response {
+        Some(Done::ResponseRange(range)) => Some(revision(range.header)),
+        _ => None,
+    });
+    assert_eq!(shown.collect::<Vec<_>>(), [before, before + 1]);
+}

@@ -1,6 +1,6 @@
 //! Converts the state machine's answers to etcd responses.
 
-use ringfence_core::{OpReply, TxnReply, query::RangeAnswer};
+use ringfence_core::{OpReply, Revision, TxnReply, query::RangeAnswer};
 use tonic::Response;
 
 use crate::{
@@ -37,16 +37,35 @@ pub fn chunks(response: Response<pb::RangeResponse>, bytes_max: usize) -> Respon
     })
 }
 
-/// Converts a transaction's reply. The headers of its operations have only the revision.
+/// Converts a transaction's reply. The header of an operation has only a revision, which is the
+/// previous one up to the first change. So a watch that follows a range misses no later operation.
 pub fn txn(reply: TxnReply, header: Option<ResponseHeader>) -> pb::TxnResponse {
-    let inner = ResponseHeader { revision: signed(reply.revision), ..ResponseHeader::default() };
-    let response = |result| pb::ResponseOp { response: Some(op(result, inner)) };
+    let mut shown = reply.revision.saturating_sub(reply.results.iter().any(changes).into());
+    branch(reply, header, &mut shown)
+}
+
+fn changes(reply: &OpReply) -> bool {
+    match reply {
+        OpReply::Put { .. } => true,
+        OpReply::Delete { deleted, .. } => *deleted > 0,
+        OpReply::Range(_) => false,
+        OpReply::Txn(inner) => inner.results.iter().any(changes),
+    }
+}
+
+fn branch(reply: TxnReply, header: Option<ResponseHeader>, shown: &mut Revision) -> pb::TxnResponse {
+    let response = |result| {
+        if !matches!(result, OpReply::Txn(_)) && changes(&result) {
+            *shown = reply.revision;
+        }
+        pb::ResponseOp { response: Some(op(result, shown)) }
+    };
     pb::TxnResponse { header, succeeded: reply.succeeded, responses: reply.results.into_iter().map(response).collect() }
 }
 
-fn op(reply: OpReply, header: ResponseHeader) -> response_op::Response {
+fn op(reply: OpReply, shown: &mut Revision) -> response_op::Response {
     use response_op::Response;
-    let header = Some(header);
+    let header = Some(ResponseHeader { revision: signed(*shown), ..ResponseHeader::default() });
     match reply {
         OpReply::Put { prev, .. } => Response::ResponsePut(pb::PutResponse { header, prev_kv: prev.map(key_value) }),
         OpReply::Delete { deleted, prev } => Response::ResponseDeleteRange(pb::DeleteRangeResponse {
@@ -56,6 +75,6 @@ fn op(reply: OpReply, header: ResponseHeader) -> response_op::Response {
         }),
         OpReply::Range(answer) => Response::ResponseRange(range(answer, header)),
         // In a nested transaction's header, etcd omits even the revision.
-        OpReply::Txn(reply) => Response::ResponseTxn(txn(reply, Some(ResponseHeader::default()))),
+        OpReply::Txn(reply) => Response::ResponseTxn(branch(reply, Some(ResponseHeader::default()), shown)),
     }
 }
