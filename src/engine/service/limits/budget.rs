@@ -8,7 +8,7 @@
 //! nobody polls it once its own client has stopped reading.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -27,6 +27,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The patience while nearly all of the budget stands still, which congestion doesn't explain. A
 /// message adds the time for which it has been moving, so that a slow reader outlasts frozen ones.
 pub const JAM_PATIENCE: Duration = Duration::from_secs(4);
+/// A jam counts for this long, since the messages that replace the aborted ones hide it at first.
+const JAM_LASTS: Duration = Duration::from_secs(10);
 /// How often the budget looks for stalled connections while a message waits.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -67,6 +69,11 @@ struct Ledger {
     /// of frozen clients have each had their chance.
     serves_newest: bool,
     is_patrolled: bool,
+    /// When nearly all of the budget last stood still; `None` once that jam is over.
+    jammed_at: Option<Instant>,
+    /// The connections that have finished a message during the jam. They pass the line, and may
+    /// overdraw the budget by an eighth. Otherwise each of their messages would wait for an abort.
+    readers: HashSet<Recipient>,
 }
 
 /// One connection's messages, by the ids of their shares.
@@ -136,20 +143,30 @@ impl Ledger {
 
     /// Grants shares until the one whose turn it is doesn't fit.
     fn serve(&mut self) {
-        while let Some(turn) = if self.serves_newest { self.line.last_entry() } else { self.line.first_entry() }
-            && let Some(account) = self.accounts.get_mut(turn.get())
-            && self.used + account.next_amount() <= self.most
-            && let Some(Waiter { id, amount, .. }) = account.waiting.pop_front()
+        while let Some((_, &next)) =
+            if self.serves_newest { self.line.last_key_value() } else { self.line.first_key_value() }
+            && self.grant(next, self.most).is_some()
         {
-            let now = Instant::now();
-            account.held.insert(id, Held { amount, began_at: now, moved_at: now, stage: Stage::Reserved });
-            account.used += amount;
-            account.place_in_line = None;
-            self.used += amount;
             self.serves_newest = !self.serves_newest;
-            let recipient = turn.remove();
-            self.line_up(recipient);
         }
+    }
+
+    /// Grants the next share of a connection in line, unless more than `most` would then be used.
+    fn grant(&mut self, recipient: Recipient, most: usize) -> Option<()> {
+        let account = self.accounts.get_mut(&recipient).filter(|account| self.used + account.next_amount() <= most)?;
+        self.line.remove(&account.place_in_line.take()?);
+        let Waiter { id, amount, .. } = account.waiting.pop_front()?;
+        let now = Instant::now();
+        account.held.insert(id, Held { amount, began_at: now, moved_at: now, stage: Stage::Reserved });
+        account.used += amount;
+        self.used += amount;
+        self.line_up(recipient);
+        Some(())
+    }
+
+    fn end_jam(&mut self) {
+        self.jammed_at = None;
+        self.readers = HashSet::new();
     }
 
     /// Ends a share or the wait for it. Call [`Ledger::serve`] afterwards.
@@ -170,7 +187,12 @@ impl Ledger {
     /// Takes back as many shares of stalled connections as the waiting messages need.
     fn take_back(&mut self) -> Vec<Held> {
         let still = self.accounts.values().filter(|account| account.is_silent(|_| JAM_PATIENCE));
-        let is_jammed = still.map(|account| account.used).sum::<usize>() >= self.used - self.used / 8;
+        if !self.line.is_empty() && still.map(|account| account.used).sum::<usize>() >= self.used - self.used / 8 {
+            self.jammed_at = Some(Instant::now());
+        } else if self.jammed_at.is_some_and(|at| at.elapsed() >= JAM_LASTS) {
+            self.end_jam();
+        }
+        let is_jammed = self.jammed_at.is_some();
         let patience = |held: &Held| match is_jammed {
             true => PATIENCE.min(JAM_PATIENCE + (held.moved_at - held.began_at)),
             false => PATIENCE,
@@ -189,7 +211,7 @@ impl Ledger {
         stalled.sort_by_key(|&(moved_at, id, ..)| (moved_at, id));
         let mut taken = Vec::new();
         for (_, id, recipient, blocks_itself) in stalled {
-            if blocks_itself || self.used + wanted > self.most {
+            if blocks_itself || (wanted > 0 && self.used + wanted > self.most) {
                 taken.extend(self.remove(recipient, id, !blocks_itself));
             }
         }
@@ -227,6 +249,10 @@ impl Budget {
         let waiter = Waiter { id, amount: amount.min(ledger.most), _granted: sender };
         ledger.accounts.entry(recipient).or_default().waiting.push_back(waiter);
         ledger.line_up(recipient);
+        if ledger.readers.contains(&recipient) {
+            let overdrawn = ledger.most + ledger.most / 8;
+            ledger.grant(recipient, overdrawn);
+        }
         ledger.serve();
         (Share { budget: self.clone(), recipient, id }, granted)
     }
@@ -239,7 +265,7 @@ impl Budget {
             let mut ledger = self.0.lock();
             if ledger.accounts.values().all(|account| account.waiting.is_empty()) {
                 ledger.is_patrolled = false;
-                return;
+                return ledger.end_jam();
             }
             // After a pause of this process, the connections must first get a chance to write.
             let taken = if slept_at.elapsed() < JAM_PATIENCE / 2 { ledger.take_back() } else { Vec::new() };
@@ -295,8 +321,12 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         let mut ledger = self.budget.0.lock();
-        let _dropped_without_the_lock = ledger.remove(self.recipient, self.id, false);
+        let held = ledger.remove(self.recipient, self.id, false);
+        if ledger.jammed_at.is_some() && matches!(held, Some(Held { stage: Stage::Sending(_), .. })) {
+            ledger.readers.insert(self.recipient);
+        }
         ledger.serve();
+        // Unlock before the share's abort function is dropped.
         drop(ledger);
     }
 }

@@ -108,6 +108,10 @@ async fn a_newcomer_passes_a_crowd_of_waiters_that_nobody_polls() {
     for _ in 0..3 {
         assert!(timeout(3 * JAM_PATIENCE, budget.take(connection().await, 10)).await.unwrap().build());
     }
+    let reader = connection().await;
+    assert!(budget.take(reader, 10).await.send(Box::new(|| ())));
+    assert!(budget.try_take(connection().await, 10).is_none());
+    assert!(budget.try_take(reader, 10).is_some(), "it has shown that it reads");
 }
 
 #[tokio::test(start_paused = true)]
