@@ -30,13 +30,16 @@ find_peers() {
         needs protoc "etcd's client" "protobuf-compiler libprotobuf-dev"
         CARGO_TARGET_DIR=$target/versus cargo build --locked --release --manifest-path src/tools/versus/Cargo.toml
     fi
-    if [[ $1 == *etcd* ]]; then
-        local etcd
-        etcd=$(realpath -m "${RINGFENCE_ETCD:-$target/tools/etcd/bin}")
-        if [[ -z ${RINGFENCE_ETCD:-} ]] && command -v go >/dev/null; then
-            go build -C scripts/benchmark/etcd-server -o "$etcd/etcd" .
-        fi
-        PATH=$etcd:$PATH
-        command -v etcd >/dev/null || { say "$0 needs Go to build etcd, or an installed etcd."; exit 2; }
+    [[ $1 != *etcd* ]] || find_etcd
+}
+
+# Puts etcd on the PATH: the one in the directory RINGFENCE_ETCD, or else a build of etcd-server.
+find_etcd() {
+    local etcd
+    etcd=$(realpath -m "${RINGFENCE_ETCD:-$target/tools/etcd/bin}")
+    if [[ -z ${RINGFENCE_ETCD:-} ]] && command -v go >/dev/null; then
+        go build -C scripts/benchmark/etcd-server -o "$etcd/etcd" .
     fi
+    PATH=$etcd:$PATH
+    command -v etcd >/dev/null || { say "$0 needs Go to build etcd, or an installed etcd."; exit 2; }
 }
