@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from ._base import BaseClaims
+from ._threads import start_thread
 
 # Seconds that the block has to leave by itself, which keeps its connection usable.
 _GRACE = 2
@@ -31,7 +32,7 @@ def cut_after_loss(lock: BaseClaims, connection: object) -> Iterator[None]:
         timer = threading.Timer(_GRACE, cut)
         timer.daemon = True
         with suppress(RuntimeError):  # Python is shutting down.
-            timer.start()
+            start_thread(timer)
 
     lock._transactions.add(on_loss)
     try:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from ._native import Call, Engine, Mailbox
+from ._threads import GREEN, start_thread, threads_are_greenlets, with_mask
 from .errors import ForkedError, _unwrap
 
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ _RETRY_PAUSE = 0.001
 _RETRY_SWITCH_INTERVAL = 0.0002
 # Seconds after an unexpected error, so that a lasting one doesn't make a thread spin.
 _ERROR_PAUSE = 0.1
-_GREEN = ("gevent", "eventlet")
 
 
 def logger() -> "Logger":
@@ -42,11 +42,7 @@ def logger() -> "Logger":
 
 def uses_greenlets() -> bool:
     """True if gevent or eventlet has replaced the standard sockets."""
-    return socket.socket.__module__.startswith(_GREEN)
-
-
-def _threads_are_greenlets() -> bool:
-    return _thread.start_new_thread.__module__.startswith(_GREEN)
+    return socket.socket.__module__.startswith(GREEN)
 
 
 class _Socket(socket.socket):
@@ -183,7 +179,7 @@ class Process:
         self._clients: WeakSet[object] = WeakSet()
         # For all greenlets of the main thread.
         self._shared: Inbox | None = None
-        self._start_real_thread = None if _threads_are_greenlets() else _thread.start_new_thread
+        self._start_real_thread = None if threads_are_greenlets() else _thread.start_new_thread
         self.holds: set[BaseHold] = set()
         self._log.start("log", {}, self._warn)
 
@@ -204,12 +200,14 @@ class Process:
             if not inbox.serving.locked():
                 self._start_thread(partial(self._serve, inbox), name, daemon=True)
 
-    def _start_thread(self, work: Callable[[], object], name: str, daemon: bool) -> None:
-        if self._start_real_thread and _threads_are_greenlets():
+    def _start_thread(
+        self, work: Callable[[], object], name: str, daemon: bool, blocked: set[int] | None = None
+    ) -> None:
+        if self._start_real_thread and threads_are_greenlets():
             # gevent was patched in late. The inboxes' sockets would block all greenlets.
-            self._start_real_thread(work, ())
+            with_mask(partial(self._start_real_thread, work, ()), blocked)
         else:
-            threading.Thread(target=work, name=name, daemon=daemon).start()
+            start_thread(threading.Thread(target=work, name=name, daemon=daemon), blocked)
 
     def _serve(self, inbox: Inbox) -> None:
         # The check after the release finds a client that came while this thread was leaving.
@@ -235,10 +233,10 @@ class Process:
         """Repeats an attempt until it returns True. Only the monitor's callbacks may call this."""
         self._monitor.retries.append(attempt)
 
-    def run_aside(self, report: Callable[[], object]) -> None:
-        """Runs the program's code without holding up the monitor."""
+    def run_aside(self, report: Callable[[], object], blocked: set[int] | None) -> None:
+        """Runs the program's code with this signal mask, without holding up the monitor."""
         try:
-            self._start_thread(report, "ringfence-lost", daemon=False)
+            self._start_thread(report, "ringfence-lost", daemon=False, blocked=blocked)
         except RuntimeError:
             # The system has no thread left, or Python is shutting down.
             report()
@@ -251,7 +249,7 @@ class Process:
         return self._shared.wait_for(operation, arguments)
 
     def wait(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
-        if uses_greenlets() and _threads_are_greenlets() and _thread.get_native_id() == os.getpid():
+        if uses_greenlets() and threads_are_greenlets() and _thread.get_native_id() == os.getpid():
             return self._wait_in_greenlet(operation, arguments)
         # The wait takes the inbox away, so that a signal handler or a greenlet gets its own.
         inbox: Inbox | None = self._local.__dict__.pop("inbox", None)

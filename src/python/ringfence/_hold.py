@@ -6,12 +6,14 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from ._base import BaseHold
 from ._engine import process, uses_greenlets, wait
 from ._interruption import is_safe, on_ignored
 from ._native import Block, Interrupted
+from ._threads import blocked_signals, with_mask
 from .errors import LockLostError, SessionLostError
 
 # The blocks that can be interrupted now, each with its thread.
@@ -29,17 +31,21 @@ def _repeat_interruptions() -> None:
     for hold, owner in _blocks.copy().items():
         if owner == threading.get_ident() and hold._rearm():
             # A destructor may run under any mutex, also one that `threading` needs.
-            _thread.start_new_thread(hold._interrupt_when_safe, ())
+            with_mask(partial(_thread.start_new_thread, hold._interrupt_when_safe, ()))
 
 
 class Hold(BaseHold, Block):
     """`Block` implements the `with` statement, and calls `_enter`, `_exit` and `_leave`."""
 
     _outer: Sequence["Hold"] = ()
+    # `on_lost` gets the signal mask of the lock's taker, because child processes inherit it.
+    _takers_mask: set[int] | None = None
 
     def _take(self) -> bool:
         taker = threading.current_thread()
         request = self._request(taker)
+        if self._on_lost:
+            self._takers_mask = blocked_signals()
         try:
             self._grant = wait(self._operation, **request)
             if self._grant is None:
@@ -63,7 +69,7 @@ class Hold(BaseHold, Block):
         if self._is_handing_over():
             process().monitor("ended", {"on": self._target()}, self._ended)
         if self._loss and not self._idle_at_exit:
-            process().run_aside(self._report_loss)
+            process().run_aside(self._report_loss, self._takers_mask)
 
     def _ended(self, outcome: list[Any]) -> None:
         if self._record_end(outcome) and not self._try_interrupt():

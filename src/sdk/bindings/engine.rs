@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use tokio::{runtime, sync::oneshot, task::AbortHandle};
 
 use crate::{
@@ -43,7 +44,7 @@ impl Engine {
         // A single-threaded runtime sends a request without waking a second thread.
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let running = Running { runtime: runtime.handle().clone(), context: context.clone(), unit, _stop: stop };
-        thread::Builder::new().name("ringfence".to_owned()).spawn(move || {
+        spawn_without_signals(move || {
             forwarder.install();
             runtime.block_on(async {
                 let _ = stopped.await;
@@ -89,6 +90,21 @@ impl Engine {
         let caught = AssertUnwindSafe(work).catch_unwind();
         Some(running.runtime.spawn(caught.map(|outcome| finish(outcome.unwrap_or_else(panicked)))).abort_handle())
     }
+}
+
+/// Starts a thread that blocks signals, as do the threads that it starts. Otherwise the kernel
+/// would deliver to it each signal that the program has blocked in its own threads.
+fn spawn_without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let mut blocked = SigSet::all();
+    // A crash must still reach the program's crash reporter.
+    for fault in [Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGSEGV, Signal::SIGSYS, Signal::SIGTRAP] {
+        blocked.remove(fault);
+    }
+    // The new thread inherits the mask, so it takes no signal even while it starts.
+    let usual = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let spawned = thread::Builder::new().name("ringfence".to_owned()).spawn(work);
+    usual.thread_set_mask()?;
+    spawned.map(drop)
 }
 
 fn panicked(panic: Box<dyn Any + Send>) -> Result<Value> {
