@@ -1,7 +1,6 @@
 // Loads the native engine, and turns its calls into promises.
 
 import { addAbortListener } from "node:events";
-import { createRequire } from "node:module";
 import { MessageChannel } from "node:worker_threads";
 import * as errors from "./errors";
 
@@ -29,8 +28,10 @@ interface Engine {
   setWorking(handle: Handle, isWorking: boolean | null): void;
 }
 
+// Tools that trace a deployment's files, as Next.js does, find only a plain `require`.
 const native: { Engine: new (wake: (number: number) => void) => Engine } =
-  createRequire(__filename)("./ringfence.node");
+  // eslint-disable-next-line @typescript-eslint/no-require-imports
+  require("./ringfence.node");
 
 const waiting = new Map<number, () => void>();
 let lastNumber = 0;
