@@ -7,6 +7,7 @@ import { Kv } from "./kv";
 import {
   acquire,
   acquireAll,
+  clusterOf,
   clusters,
   holding,
   Lock,
@@ -15,6 +16,7 @@ import {
   type Grant,
   type Locks,
 } from "./locks";
+import { warnIfNested } from "./nesting";
 import {
   checked,
   splitWork,
@@ -157,6 +159,7 @@ export class Client {
    */
   async once(name: Data, ...args: Work<OnceOptions, Lock, unknown>): Promise<boolean> {
     const [{ signal, ...rest }, job] = splitWork(args);
+    if (rest.timeout !== 0) warnIfNested(clusterOf(this.on), name, false);
     const grant = await call<Grant | null>("once", { ...rest, on: this.on, name }, signal);
     if (grant === null) return false;
     await holding(new Lock(grant, this.on), async (lock) => {

@@ -50,7 +50,7 @@ const entries = new Map<Handle, Entry>();
 /** The endpoints of each client. */
 export const clusters = new WeakMap<Handle, string>();
 
-function clusterOf(owner: Handle): string {
+export function clusterOf(owner: Handle): string {
   return clusters.get(entries.get(owner)?.owners.at(-1) ?? owner) ?? "";
 }
 
@@ -275,8 +275,8 @@ export class Session extends Hold {
 export async function acquire(on: Handle, name: Data, options: ClaimOptions): Promise<Lock> {
   const { signal, ...rest } = checked(options);
   const isShared = Boolean(rest.shared || rest.permits);
-  if (rest.timeout !== 0) warnIfNested(clusterOf(on), name, isShared);
-  return new Lock(await call("lock", { ...rest, on, name }, signal), on);
+  const warning = rest.timeout === 0 ? null : warnIfNested(clusterOf(on), name, isShared);
+  return new Lock(await call("lock", { ...rest, on, name, warning }, signal), on);
 }
 
 export async function acquireAll(
@@ -286,11 +286,14 @@ export async function acquireAll(
 ): Promise<Locks> {
   const { signal, ...rest } = checked(options);
   const lists = { names: listed(names), shared: listed(rest.shared) };
+  let warning: string | null = null;
   for (const [kind, list] of Object.entries(lists)) {
     if (rest.timeout === 0 || !Array.isArray(list)) continue;
-    for (const name of list) warnIfNested(clusterOf(on), name, kind === "shared");
+    for (const name of list) {
+      warning = warnIfNested(clusterOf(on), name, kind === "shared") ?? warning;
+    }
   }
-  return new Locks(await call("lock_all", { ...rest, ...lists, on }, signal), on);
+  return new Locks(await call("lock_all", { ...rest, ...lists, on, warning }, signal), on);
 }
 
 /** Copies any collection of names. The engine refuses the rest, such as a single name. */

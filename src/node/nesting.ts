@@ -31,14 +31,20 @@ export async function within<T>(block: Block, work: () => T | PromiseLike<T>): P
   }
 }
 
-/** `name` is the program's own argument, which the engine checks later. */
-export function warnIfNested(cluster: string, name: unknown, isShared: boolean): void {
-  if (typeof name !== "string" && !ArrayBuffer.isView(name)) return;
-  const blocks = ({ name: held, exclusive }: Claim) =>
-    (exclusive || !isShared) && held.equals(Buffer.from(name as string));
-  const isInTheWay = (block: Block) =>
-    block.cluster === cluster && block.claims.some(blocks) && block.isHeld();
-  if (!outerBlocks.getStore()?.some(isInTheWay)) return;
+/**
+ * Warns of a certain deadlock. Returns a warning that applies only if the claim queues. `name` is
+ * the program's own argument, which the engine checks later.
+ */
+export function warnIfNested(cluster: string, name: unknown, isShared: boolean): string | null {
+  if (typeof name !== "string" && !ArrayBuffer.isView(name)) return null;
+  const held = (outerBlocks.getStore() ?? [])
+    .filter((block) => block.cluster === cluster && block.isHeld())
+    .flatMap((block) => block.claims)
+    .filter((claim) => claim.name.equals(Buffer.from(name as string)));
+  if (held.length === 0) return null;
   const cause = `a function waits for the lock "${name}" while it holds it`;
-  process.emitWarning(`${cause}; locks aren't reentrant, so pass the lock on`, "RingfenceWarning");
+  const warning = `${cause}; locks aren't reentrant, so pass the lock on`;
+  if (isShared && !held.some((claim) => claim.exclusive)) return warning;
+  process.emitWarning(warning, "RingfenceWarning");
+  return null;
 }

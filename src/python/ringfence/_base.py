@@ -26,6 +26,10 @@ Names: TypeAlias = Iterable[Data] | Callable[..., Iterable[Data]]
 
 # The code of the error that tells a leader to stop, while it can still write.
 HANDED_OVER = "handed_over"
+_NESTED = (
+    "this thread or task waits for the lock %r while it holds it; "
+    "locks aren't reentrant, so pass the lock on"
+)
 
 # The locks of each thread or task, by its id, the cluster and the name.
 _taken: WeakValueDictionary[tuple[int, str, bytes], "BaseHold"] = WeakValueDictionary()
@@ -164,9 +168,8 @@ class BaseHold:
         if self._pid is not None:
             raise RuntimeError("a lock or session can be taken once; ask the client for another")
         self._pid = os.getpid()
-        if self._arguments.get("timeout") != 0:
-            self._warn_if_nested(taker)
-        return {"on": self._source(), **self._arguments}
+        warning = self._warn_if_nested(taker) if self._arguments.get("timeout") != 0 else None
+        return {"on": self._source(), "warning": warning, **self._arguments}
 
     def _wanted(self) -> list[tuple[object, bool]]:
         """The names as the program gave them, each with True if other holders may share it."""
@@ -178,7 +181,9 @@ class BaseHold:
         is_client = isinstance(parent, BaseClient)
         return str(parent._settings["endpoints"] if is_client else parent._cluster())
 
-    def _warn_if_nested(self, taker: object) -> None:
+    def _warn_if_nested(self, taker: object) -> str | None:
+        """Warns of a certain deadlock. Returns a warning that applies only if the claim queues."""
+        warning = None
         for wanted, is_shared in self._wanted():
             name = wanted.encode(errors="replace") if isinstance(wanted, str) else wanted
             if not isinstance(name, bytes):
@@ -188,12 +193,10 @@ class BaseHold:
                 continue
             claims = outer._granted()["claims"]
             if not is_shared or any(one["exclusive"] for one in claims if one["name"] == name):
-                logger().warning(
-                    "this thread or task waits for the lock %r while it holds it; "
-                    "locks aren't reentrant, so pass the lock on",
-                    wanted,
-                    stack_info=True,
-                )
+                logger().warning(_NESTED, wanted, stack_info=True)
+            else:
+                warning = _NESTED % (wanted,)
+        return warning
 
     def _adopt(self, taker: object) -> None:
         """Tells the engine that work may run from now on. Raises if a close came first."""

@@ -53,14 +53,16 @@ impl Request {
     }
 
     /// Waits until the lock is granted. Fails if the client is closed or the session ends first.
-    async fn hold(self, timeout: Option<Duration>) -> Result<Value> {
+    /// Logs `warning` if the claim has to queue.
+    async fn hold(self, timeout: Option<Duration>, warning: Option<String>) -> Result<Value> {
         let Self { connection, parent, lock } = self;
         let granted = async {
-            let Some(parent) = &parent else { return acquire(lock, timeout).await };
+            let acquired = acquire_with_warning(lock, timeout, warning);
+            let Some(parent) = &parent else { return acquired.await };
             tokio::select! {
                 biased;
                 failure = parent.failed() => Err(failure),
-                granted = acquire(lock, timeout) => granted,
+                granted = acquired => granted,
             }
         };
         let guard = connection.while_open(granted).await?;
@@ -74,6 +76,26 @@ async fn acquire(lock: Lock, timeout: Option<Duration>) -> Result<Box<LockGuard>
         Some(Duration::ZERO) => lock.try_acquire().await?,
         Some(timeout) => lock.wait(timeout).acquire().await.map_err(Failure::of_wait)?,
     }))
+}
+
+/// Like [`acquire`]. With a `warning`, it first tries once, and logs the warning if that fails.
+async fn acquire_with_warning(
+    lock: Lock,
+    mut timeout: Option<Duration>,
+    warning: Option<String>,
+) -> Result<Box<LockGuard>> {
+    if let Some(warning) = warning.filter(|_| timeout != Some(Duration::ZERO)) {
+        let began = Instant::now();
+        let attempt = Box::pin(lock.clone().try_acquire());
+        // The wait keeps half of the time, so that it can name the cause of an outage.
+        match tokio::time::timeout(timeout.unwrap_or(Duration::MAX) / 2, attempt).await {
+            Ok(Ok(guard)) => return Ok(Box::new(guard)),
+            // After an outage, too, the claim may queue behind a writer.
+            _ => tracing::warn!("{warning}"),
+        }
+        timeout = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()).max(timeout / 2));
+    }
+    acquire(lock, timeout).await
 }
 
 pub async fn session(mut arguments: Arguments) -> Result<Value> {
@@ -99,8 +121,9 @@ pub async fn lock(mut arguments: Arguments) -> Result<Value> {
             _ => return Err(Failure::invalid(format!("`permits` must be 1 to 1048576, not {permits}"))),
         },
     };
+    let warning = arguments.optional("warning", Arguments::text)?;
     arguments.finish()?;
-    Request { lock: request.lock.mode(mode), ..request }.hold(timeout).await
+    Request { lock: request.lock.mode(mode), ..request }.hold(timeout, warning).await
 }
 
 /// Takes several locks at once.
@@ -109,8 +132,9 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
     let request =
         Request::new(&mut arguments, |client| shared.into_iter().fold(client.lock_all(names), Lock::and_shared))?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
+    let warning = arguments.optional("warning", Arguments::text)?;
     arguments.finish()?;
-    request.hold(timeout).await
+    request.hold(timeout, warning).await
 }
 
 /// Waits for leadership, and outlasts outages and stale tokens. Returns null once the client is
