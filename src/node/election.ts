@@ -1,7 +1,7 @@
 // Elections, for candidates and observers.
 
 import { call, callUntil, type Handle } from "./engine";
-import { LockLostError } from "./errors";
+import { LockLostError, SessionLostError, UnavailableError, UnknownOutcomeError } from "./errors";
 import { entryOf, Lock, watched, type Grant } from "./locks";
 import {
   checked,
@@ -43,21 +43,57 @@ function isExpected(error: unknown, term: Term): boolean {
   return isReason || error instanceof LockLostError || name === "AbortError";
 }
 
+/** Unpacks the errors in which `Promise.any`, `await using` and Node's functions wrap others. */
+function leaves(error: unknown): unknown[] {
+  const wrapper = (error ?? {}) as Partial<AggregateError> & { error?: unknown };
+  if (wrapper.name === "AbortError") return [wrapper.cause];
+  if (wrapper.name === "SuppressedError") return leaves(wrapper.error);
+  if (wrapper.name !== "AggregateError" || !wrapper.errors?.length) return [error];
+  return wrapper.errors.flatMap(leaves);
+}
+
+function isOutageOrLoss(error: unknown): error is Error {
+  const kinds = [UnavailableError, UnknownOutcomeError, LockLostError, SessionLostError];
+  return kinds.some((kind) => error instanceof kind);
+}
+
+/**
+ * Rethrows an error that must end the campaign. Otherwise returns its messages. `earlier` has those
+ * of the term before.
+ */
+function absorb(error: unknown, earlier: string[]): string[] {
+  const errors = leaves(error);
+  if (!errors.every(isOutageOrLoss)) throw error;
+  const failures = errors.map(({ message }) => message);
+  // A loss names its token or session. If it recurs, that lock or session comes from outside the
+  // campaign, and would end every term.
+  if (failures.some((one) => one.includes(" was lost: ") && earlier.includes(one))) throw error;
+  const warning = `an outage or a loss ended a term: ${failures.join("; ")}`;
+  process.emitWarning(warning, "RingfenceWarning");
+  return failures;
+}
+
 export class Election {
   constructor(
     private readonly on: Handle,
     private readonly name: Data,
   ) {}
 
-  /** Runs `work` in each term of `lead`. After a loss, an error ends only the term. */
+  /**
+   * Runs `work` in each term of `lead`. Ringfence's own outage and loss errors end only the term,
+   * as does any error after the term's loss.
+   */
   async whileLeading(...args: Work<LeadOptions, Term, unknown>): Promise<void> {
     const [options, work] = splitWork(args);
-    for await (const term of this.lead(options)) {
+    const failures: string[] = [];
+    for await (const term of this.terms(options, () => failures.length > 0)) {
+      const earlier = failures.splice(0);
       try {
         await watched(term, work);
       } catch (error) {
-        if (!isOver(error, term)) throw error;
-        if (!isExpected(error, term)) {
+        if (!isOver(error, term)) {
+          failures.push(...absorb(error, earlier));
+        } else if (!isExpected(error, term)) {
           process.emitWarning(`an error ended a term that was over: ${error}`, "RingfenceWarning");
         }
       }
@@ -69,10 +105,16 @@ export class Election {
    * The candidate resigns at the end of each round, and campaigns again through any outage.
    */
   async *lead(options: LeadOptions = {}): AsyncGenerator<Term, void> {
+    yield* this.terms(options, () => false);
+  }
+
+  /** `hasFailed` tells whether an error ended the last term. The engine then pauses. */
+  private async *terms(options: LeadOptions, hasFailed: () => boolean): AsyncGenerator<Term, void> {
     const { signal, ...rest } = checked(options);
     const args = { ...rest, on: this.on, name: this.name };
     for (let hasLed = false; ; hasLed = true) {
-      const grant = await callUntil<Grant>("campaign", { ...args, hasLed }, signal);
+      const request = { ...args, hasLed, hasFailed: hasFailed() };
+      const grant = await callUntil<Grant>("campaign", request, signal);
       if (grant === null) return;
       const term = new Term(grant, this.on, signal);
       entryOf(term).inBlock = true;

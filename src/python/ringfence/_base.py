@@ -13,7 +13,15 @@ from weakref import WeakValueDictionary
 from ._engine import logger, prepare_close, process, run, wait
 from ._native import Handle, Interrupted
 from ._types import Data, Seconds
-from .errors import ForkedError, LockLostError, RingfenceError, _unwrap
+from .errors import (
+    ForkedError,
+    LockLostError,
+    RingfenceError,
+    SessionLostError,
+    UnavailableError,
+    UnknownOutcomeError,
+    _unwrap,
+)
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -26,6 +34,7 @@ Names: TypeAlias = Iterable[Data] | Callable[..., Iterable[Data]]
 
 # The code of the error that tells a leader to stop, while it can still write.
 HANDED_OVER = "handed_over"
+_OUTAGES_AND_LOSSES = (UnavailableError, UnknownOutcomeError, LockLostError, SessionLostError)
 _NESTED = (
     "this thread or task waits for the lock %r while it holds it; "
     "locks aren't reentrant, so pass the lock on"
@@ -278,6 +287,10 @@ class BaseHold:
         """
         raise NotImplementedError
 
+    def _absorb(self, error: BaseException | None) -> bool:
+        """Ends a block without a loss. Returns True to suppress `error`, the block's exception."""
+        return False
+
 
 class BaseSession(BaseHold):
     @property
@@ -342,6 +355,27 @@ class BaseLocks(BaseClaims):
 
 
 class BaseTerm(BaseLock):
+    # The messages of the errors that ended this term, and the candidate's term before it.
+    _failures: frozenset[str] = frozenset()
+    _earlier_failures: frozenset[str] = frozenset()
+
+    def _next(self) -> Self:
+        """Returns the candidate's next term, which hasn't been taken."""
+        term = self._fresh({"has_led": True, "has_failed": bool(self._failures)})
+        term._earlier_failures = self._failures
+        return term
+
+    def _absorb(self, error: BaseException | None) -> bool:
+        if error is None or not all(isinstance(one, _OUTAGES_AND_LOSSES) for one in _leaves(error)):
+            return False
+        self._failures = frozenset(map(str, _leaves(error)))
+        # A loss names its token or session. If it recurs, that lock or session comes from outside
+        # the campaign, and would end every term.
+        if any(" was lost: " in one for one in self._failures & self._earlier_failures):
+            return False
+        logger().warning("an outage or a loss ended a term: %s", "; ".join(sorted(self._failures)))
+        return True
+
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         if ours or error is None:
             return ours
@@ -386,6 +420,12 @@ def allowing_hand_over() -> Iterator[None]:
     except LockLostError as error:
         if error.code != HANDED_OVER:
             raise
+
+
+def _leaves(error: BaseException) -> list[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for one in error.exceptions for leaf in _leaves(one)]
+    return [error]
 
 
 def _is_greenlet_exit(error: BaseException) -> bool:

@@ -103,18 +103,19 @@ class Election:
         """
         options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
         options |= dict(priority=priority, yield_after=yield_after)
+        term = Term("campaign", self._target, on_lost, interrupt, **options)
         while True:
-            term = Term("campaign", self._target, on_lost, interrupt, **options)
-            options["has_led"] = True
             try:
                 try:
                     if not term._take():
                         return
                 except LockLostError:
-                    continue  # The term ended before it began.
-                yield term
+                    pass  # The term ended before it began.
+                else:
+                    yield term
             finally:
                 term._end()
+            term = term._next()
 
     def leader(self) -> Leader | None:
         """Returns the leader, or None if there is none."""

@@ -116,15 +116,16 @@ class Hold(BaseHold, Block):
         self._leave()
         if self._pid != os.getpid():
             return False
+        loss = None
         try:
             self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        else:
+        if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error)
         outer_is_lost = any(hold._loss and hold in _blocks for hold in self._outer)
         if outer_is_lost and isinstance(error, Interrupted | Exception | None):
             # A thread has one pending exception at most, so two losses may have shared it.
             raise Interrupted
-        return self._conclude(loss, error, isinstance(error, Interrupted))
+        return loss is None or self._conclude(loss, error, isinstance(error, Interrupted))

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use ringfence_client::{Client, Error, Lock, LockGuard, LockMode, Once, OnceTurn, SessionOptions};
 use tokio::time::{Instant, sleep};
 
@@ -138,7 +139,7 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
 }
 
 /// Waits for leadership, and outlasts outages and stale tokens. Returns null once the client is
-/// closed.
+/// closed. Pauses first if an error has ended the candidate's last term.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
         let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
@@ -148,7 +149,11 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
         }
         let yield_after = arguments.optional(arguments.spelt("yield_after", "yieldAfter"), Arguments::duration)?;
         let has_led = arguments.flag(arguments.spelt("has_led", "hasLed"))?;
+        let has_failed = arguments.flag(arguments.spelt("has_failed", "hasFailed"))?;
         arguments.finish()?;
+        if has_failed {
+            connection.while_open(sleep(CAMPAIGN_PAUSE).map(Ok)).await?;
+        }
         let guard = connection.while_open(acquire_through_outages(&name, lock, has_led)).await?;
         Result::Ok(Hold::start(
             connection,

@@ -95,15 +95,16 @@ class Hold(BaseHold):
         ours = False
         if task and self._cancelled and task.uncancel() <= self._cancellations_before:
             ours = isinstance(error, asyncio.CancelledError)
+        loss = None
         try:
             await self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        else:
+        if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error)
         is_cancelled = task and task.cancelling() > self._cancellations_before
         if is_cancelled and isinstance(error, Exception):
             # The loss has replaced the program's own cancellation, as in a `finally`.
             raise asyncio.CancelledError from error
-        return self._conclude(loss, error, ours)
+        return loss is None or self._conclude(loss, error, ours)
