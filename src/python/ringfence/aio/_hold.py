@@ -3,11 +3,13 @@
 import asyncio
 import os
 from collections.abc import Awaitable
+from contextlib import ExitStack
 from typing import Any, Self
 
 from .._base import BaseHold
 from ..errors import LockLostError, SessionLostError
 from ._loop import inbox, wait
+from ._task_groups import correct_cancelling
 
 # The event loop keeps only weak references to tasks.
 _callbacks: set[asyncio.Future[object]] = set()
@@ -81,6 +83,8 @@ class Hold(BaseHold):
             await self._take()
         self._begin_block()
         if task := asyncio.current_task():
+            self._block = ExitStack()
+            correct_cancelling(task, self._block)
             self._task, self._cancellations_before = task, task.cancelling()
             if self._loss:
                 task.get_loop().call_soon(self._cancel)
@@ -90,6 +94,8 @@ class Hold(BaseHold):
         self, kind: object, error: BaseException | None, traceback: object
     ) -> bool | None:
         task, self._task = self._task, None
+        if task:
+            self._block.close()
         if self._pid != os.getpid():
             return False
         ours = False
