@@ -268,17 +268,13 @@ class BaseHold:
             logger().warning("%s", self._loss)
         return self._on_lost(self._loss) if self._on_lost and self._loss else None
 
-    def _resume_exit(self, error: BaseException | None) -> None:
+    def _resume_exit(self, error: BaseException | None, ours: bool = False) -> None:
         """Raises the exit that the block was carrying out when a loss replaced it with `error`."""
-        if not isinstance(error, Exception | Interrupted):
+        if not ours and not isinstance(error, Exception | Interrupted):
             return
-        seen = {id(self._earlier_error)}
-        replaced = error.__context__
-        while replaced is not None and id(replaced) not in seen:
+        for replaced in errors_since(self._earlier_error, error):
             if isinstance(replaced, SystemExit | KeyboardInterrupt) or _is_greenlet_exit(replaced):
                 raise replaced from None
-            seen.add(id(replaced))
-            replaced = replaced.__context__
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         """Ends a block after a loss. Returns True to suppress `error`, the block's exception.
@@ -420,6 +416,17 @@ def allowing_hand_over() -> Iterator[None]:
     except LockLostError as error:
         if error.code != HANDED_OVER:
             raise
+
+
+def errors_since(earlier: BaseException | None, error: BaseException | None) -> list[BaseException]:
+    """Lists `error` and the exceptions that it has replaced, without those of `earlier`."""
+    seen = set() if earlier is None else set(map(id, errors_since(None, earlier)))
+    errors = []
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        errors.append(error)
+        error = error.__context__
+    return errors
 
 
 def _leaves(error: BaseException) -> list[BaseException]:

@@ -8,6 +8,7 @@ from typing import Any, Self
 
 from .._base import BaseHold
 from ..errors import LockLostError, SessionLostError
+from ._cancellation import Cancellation
 from ._loop import inbox, wait
 from ._task_groups import correct_cancelling
 
@@ -20,7 +21,7 @@ class Hold(BaseHold):
 
     _entered = False
     _task: asyncio.Task[Any] | None = None
-    _cancelled = False
+    _cancellation: Cancellation | None = None
     _cancellations_before = 0
 
     async def _take(self) -> bool:
@@ -65,10 +66,14 @@ class Hold(BaseHold):
             task.add_done_callback(_callbacks.discard)
 
     def _cancel(self) -> None:
-        if self._cancelled or (self._is_handing_over() and self._task in self._warned):
+        if self._task is None or not self._interrupts:
             return
-        if self._task is not None and self._interrupts:
-            self._cancelled = self._task.cancel()
+        if self._is_handing_over() and self._task in self._warned:
+            return
+        if self._cancellation is None:
+            self._cancellation = Cancellation(self._task, self._earlier_error)
+        if not self._is_handing_over():
+            self._cancellation.insist()
 
     def _check_not_cancelled(self) -> None:
         """Raises a cancellation that the block has swallowed."""
@@ -99,8 +104,10 @@ class Hold(BaseHold):
         if self._pid != os.getpid():
             return False
         ours = False
-        if task and self._cancelled and task.uncancel() <= self._cancellations_before:
-            ours = isinstance(error, asyncio.CancelledError)
+        if task and self._cancellation:
+            self._cancellation.withdraw()
+            if task.cancelling() <= self._cancellations_before:
+                ours = isinstance(error, asyncio.CancelledError)
         loss = None
         try:
             await self._release()
@@ -108,9 +115,11 @@ class Hold(BaseHold):
             loss = failure
         if loss is None and not self._absorb(error):
             return False
-        self._resume_exit(error)
+        self._resume_exit(error, ours)
         is_cancelled = task and task.cancelling() > self._cancellations_before
-        if is_cancelled and isinstance(error, Exception):
-            # The loss has replaced the program's own cancellation, as in a `finally`.
+        has_swallowed = error is None and self._cancellation is not None
+        if is_cancelled and (isinstance(error, Exception) or has_swallowed):
+            # An error has replaced the program's own cancellation, as in a `finally`, or the block
+            # has swallowed it together with ours.
             raise asyncio.CancelledError from error
         return loss is None or self._conclude(loss, error, ours)
