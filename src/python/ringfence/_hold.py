@@ -6,16 +6,19 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._base import BaseHold
+from ._base import BaseHold, errors_since
 from ._engine import process, uses_greenlets, wait
 from ._interruption import is_safe, on_ignored
 from ._native import Block, Interrupted
 from ._threads import blocked_signals, with_mask
 from .errors import LockLostError, SessionLostError
 
+# Seconds between two checks of a block that still runs after its loss.
+_INSIST_PAUSE = 0.05
 # The blocks that can be interrupted now, each with its thread.
 _blocks: dict["Hold", int] = {}
 
@@ -40,6 +43,7 @@ class Hold(BaseHold, Block):
     _outer: Sequence["Hold"] = ()
     # `on_lost` gets the signal mask of the lock's taker, because child processes inherit it.
     _takers_mask: set[int] | None = None
+    _is_repeating = False
 
     def _take(self) -> bool:
         taker = threading.current_thread()
@@ -72,8 +76,29 @@ class Hold(BaseHold, Block):
             process().run_aside(self._report_loss, self._takers_mask)
 
     def _ended(self, outcome: list[Any]) -> None:
-        if self._record_end(outcome) and not self._try_interrupt():
+        if not self._record_end(outcome):
+            return
+        if not self._try_interrupt():
             process().retry(self._try_interrupt)
+        if self in _blocks and self._pid == os.getpid() and not self._is_handing_over():
+            with suppress(RuntimeError):  # No thread is left, or Python is shutting down.
+                with_mask(partial(_thread.start_new_thread, self._insist, ()))
+
+    def _insist(self) -> None:
+        """Interrupts the block again whenever it has swallowed that, as a bare `except` does."""
+        while True:
+            time.sleep(_INSIST_PAUSE)
+            if (thread := _blocks.get(self)) is None or self._thread not in threading.enumerate():
+                return
+            if not self._is_unwinding(thread) and self._rearm():
+                self._is_repeating = True
+            if self._is_repeating:
+                self._interrupt_when_safe()
+
+    def _is_unwinding(self, thread: int) -> bool:
+        handled: Any = sys._current_exceptions().get(thread)
+        error = handled[1] if isinstance(handled, tuple) else handled  # Python 3.11 has tuples.
+        return bool(errors_since(self._earlier_error, error))
 
     def _interrupt_when_safe(self) -> None:
         while not self._try_interrupt():
@@ -87,6 +112,8 @@ class Hold(BaseHold, Block):
             return True
         code, offset, line = frame.f_code, frame.f_lasti, frame.f_lineno
         if self._is_handing_over() and thread in self._warned:
+            return True
+        if self._is_repeating and self._is_unwinding(thread):
             return True
         if not is_safe(frame, offset, line):
             return False
