@@ -112,3 +112,25 @@ test("only an unanswered read is both unavailable and a timeout", () => {
   assert.ok(new UnavailableError("", "timeout") instanceof WaitTimeoutError);
   assert.ok(!(new UnavailableError("", "unavailable") instanceof WaitTimeoutError));
 });
+
+test("a nested shared lock warns when it queues, and so does a nested job", (context) =>
+  withServer(async (server) => {
+    const client = server.client();
+    let warned;
+    const listener = ({ message }) => /holds it/.test(message) && warned.abort();
+    process.on("warning", listener);
+    context.after(() => process.off("warning", listener));
+    await client.withLock("a", { ttl, shared: true }, async () => {
+      warned = new AbortController();
+      client.lock("a", { ttl }).catch(() => {});
+      while ((await client.kv.list("a/")).length < 2) await setTimeout(10);
+      for (const wait of [
+        (signal) => client.lock("a", { shared: true, signal }),
+        (signal) => client.lockAll(["b"], { shared: ["a"], signal }),
+        (signal) => client.once("a", { signal }, () => {}),
+      ]) {
+        warned = new AbortController();
+        await assert.rejects(wait(warned.signal), { name: "AbortError" });
+      }
+    });
+  }));

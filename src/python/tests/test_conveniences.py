@@ -8,7 +8,7 @@ import pytest
 
 import ringfence
 import ringfence.aio
-from support import LONG_TTL
+from support import LONG_TTL, claims, until
 
 NESTED = "while it holds it"
 
@@ -58,6 +58,24 @@ def test_a_thread_that_waits_for_its_own_lock_is_warned(client, name, pool, capl
         assert NESTED not in caplog.text
         wait()
         assert NESTED in caplog.text
+
+
+@pytest.mark.parametrize("kind", ["shared", "set", "semaphore"])
+def test_a_nested_shared_lock_warns_when_it_queues(client, name, pool, caplog, kind):
+    options = {"permits": 1} if kind == "semaphore" else {"shared": True}
+
+    def nest():
+        with client.lock(name, ttl=LONG_TTL, **options):
+            if kind != "semaphore":
+                pool.submit(client.lock(name, ttl=LONG_TTL).acquire)
+                until(lambda: len(claims(client, name)) == 2)
+            if kind == "set":
+                client.lock_all([name + "b"], shared=[name]).acquire()
+            else:
+                client.lock(name, **options).acquire()
+
+    pool.submit(nest)
+    until(lambda: NESTED in caplog.text)
 
 
 def test_a_task_that_waits_for_its_own_lock_is_warned(cluster, name, caplog):

@@ -11,7 +11,9 @@ def test_node(start):
 
 
 @needs_node
-@pytest.mark.parametrize("file", ["coordination.test.mjs", "kit.test.mjs", "view.test.mjs"])
+@pytest.mark.parametrize(
+    "file", ["campaign.test.mjs", "coordination.test.mjs", "kit.test.mjs", "view.test.mjs"]
+)
 def test_node_with_the_kit(start, file):
     succeeds(start("node", "--test", NODE_APPLICATION / file))
 
@@ -28,3 +30,16 @@ def test_node_with_the_kit(start, file):
 )
 def test_node_runners_use_the_kit(start, command):
     succeeds(start("env", "--chdir", NODE_APPLICATION, *command.split()))
+
+
+@needs_node
+def test_the_files_that_a_tracer_ships_take_a_lock(start, name, tmp_path):
+    """Next.js chooses the files of a standalone build with this tracer."""
+    ship = """
+        require("@vercel/nft").nodeFileTrace([require.resolve("ringfence")]).then((traced) => {
+          for (const file of traced.fileList) fs.cpSync(file, path.join(process.argv[1], file));
+        });
+    """
+    succeeds(start("env", "--chdir", NODE_APPLICATION, "node", "-e", ship, tmp_path))
+    lock = f'new (require("ringfence").Client)().withLock("{name}", () => {{}})'
+    succeeds(start("node", "-e", lock))

@@ -169,3 +169,25 @@ def test_certificates_and_logins_are_found_as_by_the_command_line(
         assert "FORBIDDEN" in python(write, on=secure).until("ringfence.errors.RefusedError")
         secure.environment["RINGFENCE_CREDENTIALS"] = token
         succeeds(python(write, on=secure))
+
+
+def test_the_packages_threads_take_no_blocked_signal(python):
+    program = python("""
+        import os, pathlib, queue, re, ringfence, signal
+        client, masks = ringfence.Client(timeout=1800), queue.Queue()
+        mask = lambda: signal.pthread_sigmask(signal.SIG_BLOCK, [])
+        usual = mask()
+        with client.lock(name, ttl=1800):
+            for thread in pathlib.Path("/proc/self/task").iterdir():
+                blocked = int(re.findall("SigBlk:(.*)", (thread / "status").read_text())[0], 16)
+                assert blocked >> (signal.SIGTERM - 1) & 1 == (thread.name != str(os.getpid()))
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+            os.kill(os.getpid(), signal.SIGTERM)
+        signal.sigwait([signal.SIGTERM])
+        signal.pthread_sigmask(signal.SIG_SETMASK, usual)
+        # The child processes of a callback inherit its mask.
+        client.lock(name, ttl=1800, on_lost=lambda _: masks.put(mask())).acquire()
+        client.close()
+        assert masks.get() == usual
+    """)
+    succeeds(program)

@@ -6,6 +6,7 @@ import queue
 import threading
 import time
 import weakref
+from contextlib import suppress
 
 import pytest
 
@@ -149,6 +150,22 @@ def test_an_interruption_that_python_ignores_is_repeated(cluster, client, name, 
         went_on.append(True)
     assert reference() is None
     assert not went_on
+
+
+def test_a_swallowed_interruption_is_repeated_but_spares_the_clean_up(cluster, client, name, pool):
+    cleaned = []
+    with pytest.raises(LockLostError), client.lock(name, ttl=LONG_TTL) as lock:
+        try:
+            with suppress(BaseException):
+                pool.submit(revoke, cluster, name, lock.token)
+                while True:
+                    time.sleep(0.01)
+            while True:
+                time.sleep(0.01)
+        finally:
+            time.sleep(0.3)
+            cleaned.append(True)
+    assert cleaned
 
 
 def test_a_thread_that_only_waits_in_the_standard_library_is_interrupted(cluster, client, name):

@@ -1,0 +1,58 @@
+// Ringfence's own outage and loss errors end a term. Other errors end the campaign.
+
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { Client, LockHeldError, LockLostError, UnavailableError } from "ringfence";
+import { TestServer } from "ringfence/testing";
+
+// Longer than the tests may take, so no term ends by itself.
+const ttl = 1_800_000;
+let server, client;
+beforeEach(async () => {
+  server = await TestServer.start();
+  client = server.client();
+});
+afterEach(() => server.close());
+
+const lead = (work) => client.election("boss").whileLeading({ ttl }, work);
+
+test("an outage or a nested loss ends only the term", async (context) => {
+  const { mock } = context.mock.method(process, "emitWarning", () => {});
+  const impatient = new Client({ endpoints: server.endpoint, timeout: 100 });
+  const loses = async (lock) => {
+    await server.lose(lock);
+    await setTimeout(ttl, null, { signal: lock.signal });
+  };
+  const jobs = [
+    () => client.withLock("job", { ttl }, loses),
+    () => Promise.any([client.once("job", { ttl }, loses)]),
+    () => client.lock("job", { ttl }).then(loses),
+    () => server.outage(() => impatient.kv.get("key")),
+    () => Promise.reject(new SyntaxError("the last term")),
+  ];
+  const campaign = lead(() => jobs.shift()());
+  await assert.rejects(campaign, SyntaxError);
+  assert.equal(mock.calls.filter((call) => /ended a term/.test(call.arguments[0])).length, 4);
+});
+
+test("other errors reach the caller", async () => {
+  const cause = new UnavailableError("no member answers", "unavailable");
+  for (const error of [
+    new LockHeldError("another has it", "lock_held"),
+    new Error("the program's own", { cause }),
+    new AggregateError([cause, new Error("the program's own")]),
+    AbortSignal.abort().reason,
+    null,
+  ]) {
+    assert.equal(await lead(() => Promise.reject(error)).catch((thrown) => thrown), error);
+  }
+});
+
+test("a loss that would end every term reaches the caller", async (context) => {
+  const outer = await client.lock("outer", { ttl });
+  await server.lose(outer);
+  const work = context.mock.fn(() => outer.check());
+  await assert.rejects(lead(work), LockLostError);
+  assert.equal(work.mock.callCount(), 2);
+});

@@ -1,0 +1,87 @@
+"""Ringfence's own outage and loss errors end a term. Other errors end the campaign."""
+
+import asyncio
+
+import pytest
+
+import ringfence
+from support import LONG_TTL, revoke
+
+
+def test_an_outage_or_a_nested_loss_ends_only_the_term(ringfence_server, caplog):
+    client = ringfence_server.client()
+
+    def loses(lock):
+        ringfence_server.lose(lock)
+        lock.sleep()
+
+    def reads_in_an_outage():
+        with ringfence_server.outage():
+            ringfence.Client(ringfence_server.endpoint, timeout=0.1).kv.get("key")
+
+    def loses_a_lock():
+        with client.lock("job", ttl=LONG_TTL) as lock:
+            loses(lock)
+
+    jobs = [reads_in_an_outage, loses_a_lock, lambda: client.once("job", loses, ttl=LONG_TTL)]
+    for term in client.election("boss").lead(ttl=LONG_TTL):
+        with term:
+            if not jobs:
+                break
+            jobs.pop()()
+            pytest.fail("the job succeeded")
+    assert caplog.text.count("an outage or a loss ended a term") == 3
+
+
+def test_a_loss_in_a_task_group_ends_only_the_term(ringfence_server):
+    client, tokens = ringfence_server.aio_client(), []
+
+    async def job():
+        async with client.lock("job", ttl=LONG_TTL) as lock:
+            ringfence_server.lose(lock)
+
+    async def lead():
+        async for term in client.election("boss").lead(ttl=LONG_TTL):
+            async with term, asyncio.TaskGroup() as group:
+                tokens.append(term.token)
+                if len(tokens) == 2:
+                    break
+                group.create_task(job())
+
+    asyncio.run(lead())
+    assert tokens[0] < tokens[1]
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        ConnectionError(),
+        ringfence.LockHeldError(),
+        ringfence.WaitTimeoutError(),
+        ringfence.RefusedError(),
+        ExceptionGroup("", [ringfence.UnavailableError(), KeyError()]),
+    ],
+)
+def test_other_errors_reach_the_caller(client, name, error):
+    terms = client.election(name).lead(ttl=LONG_TTL)
+    with pytest.raises(type(error)), next(terms):
+        raise error
+
+
+def test_an_exit_wins_over_an_outage_in_a_finally(client, name):
+    terms = client.election(name).lead(ttl=LONG_TTL)
+    with pytest.raises(SystemExit), next(terms):
+        try:
+            raise SystemExit
+        finally:
+            raise ringfence.UnavailableError
+
+
+def test_a_loss_that_would_end_every_term_reaches_the_caller(cluster, client, name):
+    outer = client.lock(name + "-outer", ttl=LONG_TTL).acquire()
+    revoke(cluster, name + "-outer", outer.token)
+    terms = client.election(name).lead(ttl=LONG_TTL)
+    with next(terms):
+        outer.sleep()
+    with pytest.raises(ringfence.LockLostError), next(terms):
+        outer.sleep()
