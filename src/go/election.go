@@ -1,6 +1,7 @@
 package ringfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -29,9 +30,11 @@ func (c *Client) Election(name string) *Election { return &Election{c, name} }
 // Lead campaigns, and runs work in each term. The work's context ends when the term does. After a
 // loss, Lead waits for the work to return, logs its error, and campaigns again, through any outage.
 //
-// If the work returns while it still leads, Lead resigns and returns the work's result. Lead also
-// returns when ctx ends, the client closes, or the cluster refuses the candidate's first claim.
-// Later refusals are logged, and the campaign goes on: the login may be renewed in a moment.
+// If the work returns while it still leads, Lead resigns and returns the work's result. But
+// [ErrUnavailable], [ErrUnknownOutcome] and [ErrLockLost], as from a nested lock, end only the term.
+//
+// Lead also returns when ctx ends, the client closes, or the cluster refuses the candidate's first
+// claim. Later refusals are logged, and the campaign goes on: the login may be renewed in a moment.
 func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Lock) error, options ...LockOption) error {
 	if work == nil {
 		return invalid("the work is nil")
@@ -53,21 +56,32 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 				e.client.log.Warn("ringfence: a candidate can't lead, and keeps trying", "election", e.name, "error", err)
 			}
 			problem = refused.Reason
-			limit, cancel := either(ctx, e.client.open)
-			sleep(limit, refusalPause)
-			cancel()
+			e.pause(ctx)
 			continue
 		} else if err != nil {
 			return err
 		}
 		err, loss := term.run(ctx, work)
-		if loss == nil {
+		if loss == nil && (ctx.Err() != nil || !isOutageOrLoss(err)) {
 			return err
 		}
 		if e.client.open.Err() == nil {
-			e.client.log.Warn("ringfence: a term of leadership ended", "cause", loss, "result", err)
+			e.client.log.Warn("ringfence: a term of leadership ended", "cause", cmp.Or(loss, err), "result", err)
+		}
+		if loss == nil {
+			e.pause(ctx) // The work may fail at once in each term.
 		}
 	}
+}
+
+func (e *Election) pause(ctx context.Context) {
+	ctx, cancel := either(ctx, e.client.open)
+	defer cancel()
+	sleep(ctx, refusalPause)
+}
+
+func isOutageOrLoss(err error) bool {
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrLockLost)
 }
 
 // Leader returns the current leader, or nil if there is none.

@@ -6,8 +6,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import ringfence.RingfenceException.Kind;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderRequest;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderResponse;
 import ringfence.v1.ElectionOuterClass.ElectionObserveRequest;
@@ -45,7 +49,8 @@ public final class Election {
   /**
    * Campaigns, and runs the work in this thread in each term. After a loss it waits for the work to
    * return, logs its exception, and campaigns again, through any outage. If the work returns or
-   * throws while it still leads, this method resigns and does the same.
+   * throws while it still leads, this method resigns and does the same. But {@code UNAVAILABLE},
+   * {@code UNKNOWN_OUTCOME} and {@code LOCK_LOST}, as from a nested lock, end only the term.
    *
    * @throws RingfenceException if the client closes, or the cluster refuses the candidate's first
    *     claim. Later refusals are logged, and the campaign goes on
@@ -54,15 +59,43 @@ public final class Election {
     Objects.requireNonNull(work, "work");
     Claimant claimant = request.withValue(id).claimant();
     while (true) {
-      LockLostException loss =
-          claimant.campaign(Limit.until(calls.open), Lock.Use.SCOPED).run(work);
-      if (loss == null) {
+      Lock term = claimant.campaign(Limit.until(calls.open), Lock.Use.SCOPED);
+      var setback = new AtomicReference<Exception>();
+      LockLostException loss = term.<E>run(held -> setback.set(serve(held, work)));
+      if (loss == null && setback.get() == null) {
         return;
       }
       if (!calls.open.isOver()) {
-        LOG.warn("a term of leadership ended", loss);
+        LOG.warn("a term of leadership ended", loss == null ? setback.get() : loss);
+      }
+      if (loss == null) {
+        // The work may fail at once in each term.
+        Limit.of(Claimant.REFUSAL_PAUSE, calls.open).sleep();
       }
     }
+  }
+
+  /** Runs the work, and returns the outage or the inner loss that has ended it, or null. */
+  private static <E extends Exception> Exception serve(Lock term, Work<E> work)
+      throws E, InterruptedException {
+    try {
+      work.run(term);
+      return null;
+    } catch (Exception error) {
+      // A failed clean-up may have replaced the InterruptedException that stops the service.
+      if (term.isLost() || !isOutageOrLoss(error) || Interrupter.innermost().wasCancelled()) {
+        throw error;
+      }
+      return error;
+    }
+  }
+
+  private static boolean isOutageOrLoss(Throwable error) {
+    if (error instanceof ExecutionException || error instanceof CompletionException) {
+      return isOutageOrLoss(error.getCause());
+    }
+    return error instanceof RingfenceException own
+        && List.of(Kind.UNAVAILABLE, Kind.UNKNOWN_OUTCOME, Kind.LOCK_LOST).contains(own.kind());
   }
 
   /** Returns the current leader, if there is one. */

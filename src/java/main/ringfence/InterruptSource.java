@@ -5,6 +5,7 @@ import java.nio.channels.Selector;
 import java.nio.channels.spi.AbstractSelectableChannel;
 import java.nio.channels.spi.AbstractSelector;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * Tells the library's interrupts of one thread from the program's. It is a selector because the JVM
@@ -15,6 +16,7 @@ final class InterruptSource extends AbstractSelector {
   private volatile Thread sender;
   private volatile boolean wasReported;
   private volatile boolean hasForeign;
+  private final AtomicLong foreignReports = new AtomicLong();
 
   /** The thread's flag may be set because of the library. */
   private boolean isSent;
@@ -28,6 +30,12 @@ final class InterruptSource extends AbstractSelector {
     sender = Thread.currentThread();
     begin();
     sender = null;
+  }
+
+  /** Counts the program's interrupts. Only the thread itself may call this. */
+  long countForeign() {
+    listen(); // The JVM wakes the thread before it reports, and this waits for the report.
+    return foreignReports.get();
   }
 
   void stopListening() {
@@ -65,6 +73,7 @@ final class InterruptSource extends AbstractSelector {
       wasReported = true;
     } else {
       hasForeign = true;
+      foreignReports.incrementAndGet();
     }
     return this;
   }

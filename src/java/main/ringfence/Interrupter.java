@@ -16,15 +16,26 @@ final class Interrupter implements Runnable {
 
   private boolean isStopped;
   private boolean hasFired;
+  private long foreignBefore;
 
   Interrupter(Lock lock) {
     this.lock = lock;
   }
 
+  /** Returns the interrupter of the work that this thread runs, or null. */
+  static Interrupter innermost() {
+    return INNERMOST.get();
+  }
+
+  /** Whether the program has interrupted this work, which may have caught that. */
+  boolean wasCancelled() {
+    return source.countForeign() > foreignBefore;
+  }
+
   /** Throws if the work must not begin, because its thread was told to stop. */
   void start() throws InterruptedException {
     INNERMOST.set(this);
-    source.listen();
+    foreignBefore = source.countForeign();
     lock.ending.add(this);
     lock.check();
     for (Interrupter other = outer; other != null; other = other.outer) {
