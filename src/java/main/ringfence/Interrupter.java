@@ -1,12 +1,18 @@
 package ringfence;
 
+import java.util.concurrent.Future;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
 /**
  * Interrupts a {@link Work} at a loss, and takes that interrupt back when the work ends. A thread
  * has only one flag, which it shares with the program and with the locks around this one.
  */
 final class Interrupter implements Runnable {
+  private static final Logger LOG = LoggerFactory.getLogger(Interrupter.class);
   private static final ThreadLocal<Interrupter> INNERMOST = new ThreadLocal<>();
 
+  private final Calls calls;
   private final Lock lock;
   private final Thread thread = Thread.currentThread();
   private final Interrupter outer = INNERMOST.get();
@@ -17,8 +23,10 @@ final class Interrupter implements Runnable {
   private boolean isStopped;
   private boolean hasFired;
   private long foreignBefore;
+  private Future<?> reminder;
 
-  Interrupter(Lock lock) {
+  Interrupter(Calls calls, Lock lock) {
+    this.calls = calls;
     this.lock = lock;
   }
 
@@ -37,11 +45,18 @@ final class Interrupter implements Runnable {
     INNERMOST.set(this);
     foreignBefore = source.countForeign();
     lock.ending.add(this);
+    check();
+  }
+
+  /** Throws if the work was told to stop, even if it has swallowed that interrupt. */
+  void check() throws InterruptedException {
     lock.check();
+    boolean isOuterLost = false;
     for (Interrupter other = outer; other != null; other = other.outer) {
+      isOuterLost |= other.lock.isLost();
       other.run();
     }
-    if (Thread.interrupted()) {
+    if (Thread.interrupted() || isOuterLost || wasCancelled()) {
       throw new InterruptedException();
     }
   }
@@ -54,9 +69,17 @@ final class Interrupter implements Runnable {
         if (!isStopped && !hasFired) {
           hasFired = true;
           source.interrupt(thread);
+          reminder = calls.after(lock.session.ttlNanos, () -> calls.spawn(this::warnOfLateWork));
         }
       }
     }
+  }
+
+  /** A second interrupt could break a clean-up, which looks like work that swallowed the first. */
+  private void warnOfLateWork() {
+    var place = new Throwable("the thread " + thread.getName() + " is here");
+    place.setStackTrace(thread.getStackTrace());
+    LOG.warn("work still runs one TTL after it lost {}; check isHeld()", lock.name(), place);
   }
 
   /** Takes the work's exception or null. Returns whether it is somebody else's interrupt. */
@@ -68,6 +91,9 @@ final class Interrupter implements Runnable {
     boolean isOwn;
     synchronized (source) {
       isStopped = true;
+      if (reminder != null) {
+        reminder.cancel(false);
+      }
       source.stopListening();
       isOwn = hasFired && source.takeBack(isInterrupt);
     }

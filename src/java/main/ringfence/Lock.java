@@ -196,7 +196,7 @@ public final class Lock implements AutoCloseable {
 
   /** Runs the work and releases. Returns a loss, with the work's exception attached, or null. */
   <E extends Exception> LockLostException run(Work<E> work) throws E, InterruptedException {
-    var interrupter = new Interrupter(this);
+    var interrupter = new Interrupter(client.calls, this);
     try {
       interrupter.start();
       work.run(this);
