@@ -110,6 +110,9 @@ func (c *claim) acquire(caller context.Context) (*Lock, error) {
 			break
 		}
 		if !c.state.Owner {
+			if outer, ok := caller.Value(lockAround{c.client, c.name}).(*Lock); ok && outer.Held() {
+				c.client.log.Warn("ringfence: work waits for its own lock, perhaps for ever; no lock is reentrant", "lock", c.name)
+			}
 			err = c.await(ctx)
 		}
 		isOver := c.session.check() != nil

@@ -66,7 +66,7 @@ func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption
 func newLock(caller context.Context, granted *claim) *Lock {
 	l, client, lease := &Lock{claim: granted}, granted.client, granted.session
 	l.writable, l.end = context.WithCancelCause(context.WithoutCancel(caller))
-	l.ctx, l.stop = context.WithCancelCause(l.writable)
+	l.ctx, l.stop = context.WithCancelCause(l.around(l.writable))
 	lease.token.Store(l.Token())
 	l.watched = bookmark{history: granted.history, next: l.Token() + 1}
 	l.monitor = client.monitorFor(l)
@@ -173,7 +173,7 @@ func (l *Lock) Release() error {
 func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error) (err, loss error) {
 	defer func() { loss = l.Release() }()
 	checkOuter, _ := ctx.Value(leaseCheck{}).(func() error)
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(l.around(ctx))
 	defer cancel(ErrReleased)
 	check := func() error {
 		if checkOuter != nil {
@@ -190,6 +190,16 @@ func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error)
 		return context.Cause(ctx), nil
 	}
 	return work(leaseContext{ctx, check}, l), nil
+}
+
+// lockAround is the context key under which a waiter finds a lock that its caller holds.
+type lockAround struct {
+	client *Client
+	name   string
+}
+
+func (l *Lock) around(ctx context.Context) context.Context {
+	return context.WithValue(ctx, lockAround{l.claim.client, l.Name()}, l)
 }
 
 // A leaseContext reads the clock at each use. After a pause, the work may run before any timer.

@@ -123,6 +123,10 @@ final class Claimant {
     Lock lock = null;
     try {
       if (!claim.getOwner()) {
+        String name = wanted.getName().toStringUtf8();
+        if (Interrupter.isUnder(client.calls, name)) {
+          LOG.warn("work waits for its own lock {}, perhaps for ever; no lock is reentrant", name);
+        }
         long token = claim.getToken();
         claim =
             client.calls.retry(

@@ -35,6 +35,16 @@ final class Interrupter implements Runnable {
     return INNERMOST.get();
   }
 
+  /** Whether this thread runs work under the client's lock of this name. */
+  static boolean isUnder(Calls calls, String name) {
+    for (Interrupter one = INNERMOST.get(); one != null; one = one.outer) {
+      if (one.calls == calls && one.lock.name().equals(name) && one.lock.isHeld()) {
+        return true;
+      }
+    }
+    return false;
+  }
+
   /** Whether the program has interrupted this work, which may have caught that. */
   boolean wasCancelled() {
     return source.countForeign() > foreignBefore;
