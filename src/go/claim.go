@@ -25,7 +25,7 @@ const (
 	grantCheck = 2 * time.Second
 )
 
-// A LockOption configures a lock or a campaign.
+// A LockOption configures a lock, a campaign or [Client.Once].
 type LockOption func(*claim)
 
 // WithTTL sets how long a lock outlives a holder that dies: at least 500 ms, by default 10 seconds.
@@ -55,6 +55,7 @@ type claim struct {
 	name, value string
 	ttl         time.Duration
 	maxHold     *time.Duration
+	keep        *time.Duration
 	mode        pb.LockMode
 	permits     uint32
 	hasTwoModes bool
@@ -88,16 +89,26 @@ func checkTTL(ttl time.Duration) error {
 	return nil
 }
 
-// acquire waits for the lock, and queues again whenever it loses its session or its place.
-func (c *claim) acquire(caller context.Context) (*Lock, error) {
+func (c *claim) validate() error {
 	if err := checkTTL(c.ttl); err != nil {
-		return nil, err
+		return err
 	}
 	if c.maxHold != nil && *c.maxHold <= 0 {
-		return nil, invalid("the longest hold must be positive, not %v", *c.maxHold)
+		return invalid("the longest hold must be positive, not %v", *c.maxHold)
 	}
 	if c.hasTwoModes {
-		return nil, invalid("give either WithShared or WithPermits")
+		return invalid("give either WithShared or WithPermits")
+	}
+	if c.keep != nil {
+		return invalid("only Once takes WithKeep")
+	}
+	return nil
+}
+
+// acquire waits for the lock, and queues again whenever it loses its session or its place.
+func (c *claim) acquire(caller context.Context) (*Lock, error) {
+	if err := c.validate(); err != nil {
+		return nil, err
 	}
 	if err := c.client.enter(); err != nil {
 		return nil, err

@@ -195,5 +195,5 @@ func (c *Client) writerSession(ctx context.Context) (writer *session, err error)
 	if writer != nil && writer.check() == nil {
 		return writer, nil
 	}
-	return c.openSession(ctx, writerTTL)
+	return c.openSession(ctx, writerTTL, c.owner)
 }

@@ -41,7 +41,10 @@ func (c *Client) WithLock(ctx context.Context, name string, work func(context.Co
 	if err != nil {
 		return err
 	}
-	err, loss := lock.run(ctx, work)
+	return withLoss(lock.run(ctx, work))
+}
+
+func withLoss(err, loss error) error {
 	if loss == nil || errors.Is(err, loss) {
 		return err
 	}

@@ -54,7 +54,7 @@ func (r *Registration) write(ctx context.Context) error {
 		}
 		r.withdrawal = nil
 	}
-	unused, err := r.client.openSession(ctx, r.ttl)
+	unused, err := r.client.openSession(ctx, r.ttl, r.client.owner)
 	if err != nil {
 		return err
 	}

@@ -57,8 +57,8 @@ func (c *Client) newSession(id uint64, ttl time.Duration, sent time.Time) *sessi
 }
 
 // openSession opens a session without a claim.
-func (c *Client) openSession(ctx context.Context, ttl time.Duration) (*session, error) {
-	request := &pb.SessionOpenRequest{TtlMs: uint64(ttl.Milliseconds()), Owner: c.owner}
+func (c *Client) openSession(ctx context.Context, ttl time.Duration, owner string) (*session, error) {
+	request := &pb.SessionOpenRequest{TtlMs: uint64(ttl.Milliseconds()), Owner: owner}
 	var reply pb.SessionOpenResponse
 	var sent time.Time
 	err := c.retryBriefly(ctx, func(ctx context.Context, via *route) error {
@@ -142,10 +142,15 @@ func (s *session) nextSequence(ctx context.Context) (id *pb.RequestId, finish fu
 	}, nil
 }
 
-func (s *session) close() <-chan closing {
+// leave stops the renewals, so that the session lasts for the rest of its TTL.
+func (s *session) leave() {
 	s.end(errSessionClosed)
 	s.expiry.Stop()
 	s.client.renewer.remove(s)
+}
+
+func (s *session) close() <-chan closing {
+	s.leave()
 	return s.client.closeSession(s.id, s.ttl)
 }
 

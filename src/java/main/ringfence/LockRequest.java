@@ -81,21 +81,24 @@ public final class LockRequest {
 
   /** Takes the lock if it is free now. */
   public Optional<Lock> tryAcquire() throws InterruptedException {
-    Claimant claimant = with(claim.toBuilder().setOnlyIfFree(true)).claimant();
-    return claimant.acquire(
-        client.calls.request(), Limit.until(client.calls.open), Lock.Use.MANUAL);
+    return tryAcquire(Duration.ZERO);
   }
 
   /** Returns nothing if others hold the lock for this long. Throws if an outage lasts that long. */
   public Optional<Lock> tryAcquire(Duration wait) throws InterruptedException {
+    return tryAcquire(wait, Lock.Use.MANUAL);
+  }
+
+  Optional<Lock> tryAcquire(Duration wait, Lock.Use use) throws InterruptedException {
     if (wait.isZero() || wait.isNegative()) {
-      return tryAcquire();
+      Claimant claimant = with(claim.toBuilder().setOnlyIfFree(true)).claimant();
+      return claimant.acquire(client.calls.request(), Limit.until(client.calls.open), use);
     }
     Limit waiting = Limit.of(wait, client.calls.open);
     // Even the shortest wait has time for its first request, so that it gets a free lock.
     Duration least = client.calls.timeout.dividedBy(5);
     Limit queuing = wait.compareTo(least) > 0 ? waiting : Limit.of(least, client.calls.open);
-    return claimant().acquire(queuing, waiting, Lock.Use.MANUAL);
+    return claimant().acquire(queuing, waiting, use);
   }
 
   /**

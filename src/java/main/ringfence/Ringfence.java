@@ -92,6 +92,11 @@ public final class Ringfence implements AutoCloseable {
     return election(name).latch(id);
   }
 
+  /** Describes one run of a job. Each run needs its own name, such as "nightly/2026-03-01". */
+  public Once once(String name) {
+    return new Once(this, name, lock(name), Once.KEEP, Limit.FOREVER);
+  }
+
   /** Describes a watch of the keys with a prefix. */
   public Watch watch(String prefix) {
     return new Watch(

@@ -155,7 +155,12 @@ final class Sessions {
 
   /** Opens a session without a claim. */
   Session open(Duration ttl, Limit limit) throws InterruptedException {
-    var request = SessionOpenRequest.newBuilder().setTtlMs(ttl.toMillis()).setOwner(owner).build();
+    return open(ttl, owner, limit);
+  }
+
+  Session open(Duration ttl, String description, Limit limit) throws InterruptedException {
+    long ttlMs = TimeUnit.MILLISECONDS.convert(ttl);
+    var request = SessionOpenRequest.newBuilder().setTtlMs(ttlMs).setOwner(description).build();
     return calls.retryBriefly(
         limit,
         (route, bound) -> {
@@ -177,6 +182,11 @@ final class Sessions {
     } finally {
       writerLock.unlock();
     }
+  }
+
+  /** Stops the renewals, so that the session lasts for the rest of its TTL. */
+  void leave(Session session) {
+    alive.remove(session);
   }
 
   CompletableFuture<Boolean> close(Session session) {

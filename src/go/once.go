@@ -1,0 +1,188 @@
+package ringfence
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	pb "ringfence/ringfencepb"
+)
+
+const (
+	// A week covers machines that start a job days late.
+	defaultKeep = 7 * 24 * time.Hour
+	// The cluster's limit for a session's description.
+	ownerBytesMax = 256
+)
+
+// WithKeep sets how long the cluster remembers a run of [Client.Once], from its start: at least
+// 500 ms, by default 7 days. A caller that arrives later repeats the job.
+func WithKeep(keep time.Duration) LockOption { return func(c *claim) { c.keep = &keep } }
+
+// Once runs job under the lock of this name, unless it has succeeded on any machine. Each run needs
+// its own name, such as "nightly/2026-03-01". Once waits while another caller runs the job, and
+// through any outage. It returns true if this call has run the job and recorded its success.
+//
+// The next caller repeats a job that fails or panics, or whose context ends before it returns. The
+// errors are those of [Client.WithLock]. A call that has waited for longer than [WithKeep] returns
+// [context.DeadlineExceeded], because the cluster may have forgotten a success.
+func (c *Client) Once(ctx context.Context, name string, job func(context.Context, *Lock) error, options ...LockOption) (ran bool, err error) {
+	wanted := c.newClaim(name, options)
+	run := onceRun{client: c, mark: []byte(name + "~once"), keep: defaultKeep, called: time.Now()}
+	if wanted.keep != nil {
+		run.keep = *wanted.keep
+		wanted.keep = nil
+	}
+	wanted.isScoped = true
+	switch err := wanted.validate(); {
+	case err != nil:
+		return false, err
+	case job == nil:
+		return false, invalid("the job is nil")
+	case wanted.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE:
+		return false, invalid("one caller runs the job, so Once takes neither WithShared nor WithPermits")
+	case checkTTL(run.keep) != nil:
+		return false, invalid("the time to keep a run must be at least 500ms, not %v", run.keep)
+	}
+	// A finished run needs no lock. After an outage, begin reads the mark again.
+	if _, err := run.read(ctx, c.KV()); err != nil && !errors.Is(err, ErrUnavailable) {
+		return false, err
+	}
+	for !run.isDone {
+		attempt := *wanted
+		lock, err := attempt.acquire(ctx)
+		if err != nil {
+			return false, err
+		}
+		err, loss := lock.run(ctx, func(ctx context.Context, lock *Lock) error { return run.takeTurn(ctx, lock, job) })
+		queuesAgain := loss != nil && !run.hasBegun && !errors.Is(loss, errHeldTooLong)
+		if !run.isDone && !queuesAgain {
+			return false, withLoss(err, loss)
+		}
+	}
+	return run.hasBegun, nil
+}
+
+// A onceRun is one call of Once. All clients record a run in the same key, its mark, as
+// docs/client.md describes. The mark is written before the job and never grows, so a full cluster
+// refuses a run before it begins.
+type onceRun struct {
+	client *Client
+	mark   []byte
+	keep   time.Duration
+	called time.Time
+	// The mark expires with this session, which nobody renews after the run.
+	keeper                      *session
+	hasBegun, mayBeDone, isDone bool
+}
+
+func (r *onceRun) takeTurn(ctx context.Context, lock *Lock, job func(context.Context, *Lock) error) error {
+	defer r.dropKeeper()
+	if err := r.begin(ctx, lock); err != nil || r.isDone {
+		return err
+	}
+	r.hasBegun = true
+	if err := job(ctx, lock); err != nil {
+		return err
+	}
+	// Many jobs return nil when they are told to stop.
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return r.finish(ctx, lock)
+}
+
+// read notes whether the run is done, and returns the mark's revision, or 0.
+func (r *onceRun) read(ctx context.Context, kv KV) (uint64, error) {
+	mark, err := kv.Get(ctx, string(r.mark))
+	if errors.Is(err, ErrNotFound) {
+		return 0, nil
+	}
+	r.isDone = bytes.HasPrefix(mark.Value, []byte("done"))
+	return mark.ModRevision, err
+}
+
+// begin marks the run as running, unless it is done.
+func (r *onceRun) begin(ctx context.Context, lock *Lock) error {
+	var seen *uint64
+	for {
+		revision, err := r.read(ctx, lock.KV())
+		switch {
+		case err != nil || r.isDone:
+			return err
+		case revision == 0 && max(time.Since(r.called), time.Since(r.called.Round(0))) >= r.keep:
+			return fmt.Errorf("ringfence: the call for %q is older than the time to keep its run: %w", lock.Name(), context.DeadlineExceeded)
+		case seen != nil && *seen == revision:
+			// The mark is unchanged, so the comparison of the token has failed.
+			lock.revoke()
+			return lock.Err()
+		}
+		seen = &revision
+		// With this comparison, a late copy of the request can't undo a success.
+		unchanged := &pb.Compare{Key: r.mark, Target: &pb.Compare_ModRevision{ModRevision: revision}}
+		isWritten, err := r.write(ctx, lock, "running", unchanged)
+		if err != nil {
+			return err
+		}
+		if ctx.Err() != nil || isWritten {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// finish records the success while the lease lasts. After a stop it has the client's timeout.
+func (r *onceRun) finish(caller context.Context, lock *Lock) error {
+	ctx, cancel := lock.KV().request(context.WithoutCancel(caller))
+	defer cancel()
+	defer context.AfterFunc(caller, func() {
+		sleep(ctx, r.client.timeout)
+		cancel()
+	})()
+	r.mayBeDone = true
+	var err error
+	r.isDone, err = r.write(ctx, lock, "done")
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: the job of %q has succeeded, but may run again: %w", ErrUnknownOutcome, lock.Name(), err)
+	}
+	if err == nil && !r.isDone {
+		lock.revoke()
+		return lock.Err()
+	}
+	return err
+}
+
+// write sets the mark if the lock is held and the conditions hold. The request is safe to repeat.
+// It has no request id, so a missing session is always the keeper.
+func (r *onceRun) write(ctx context.Context, lock *Lock, state string, conditions ...*pb.Compare) (bool, error) {
+	holds := &pb.Compare{Key: []byte(lock.Name()), Target: &pb.Compare_Holds{Holds: lock.Token()}}
+	request := &pb.TxnRequest{Compare: append(conditions, holds), Then: putOp(string(r.mark), []byte(state+" "+r.client.owner))}
+	owner := "remembers the run " + lock.Name()
+	owner = strings.ToValidUTF8(owner[:min(len(owner), ownerBytesMax)], "")
+	for isRetry := false; ; isRetry = true {
+		var err error
+		if r.keeper == nil {
+			if r.keeper, err = r.client.openSession(ctx, r.keep, owner); err != nil {
+				return false, err
+			}
+		}
+		request.Then[0].GetPut().SessionId = r.keeper.id
+		var reply pb.TxnResponse
+		if err = r.client.call(ctx, pb.Kv_Txn_FullMethodName, request, &reply); isRetry || !isSessionGone(err) {
+			return err == nil && reply.Succeeded, err
+		}
+		r.dropKeeper()
+	}
+}
+
+// dropKeeper deletes the mark, unless it may record a success.
+func (r *onceRun) dropKeeper() {
+	if r.keeper != nil && (r.mayBeDone || r.isDone) {
+		r.keeper.leave()
+	} else if r.keeper != nil {
+		r.keeper.close()
+	}
+	r.keeper = nil
+}

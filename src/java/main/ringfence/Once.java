@@ -1,0 +1,86 @@
+package ringfence;
+
+import java.time.Duration;
+import java.util.Objects;
+import ringfence.RingfenceException.Kind;
+
+/** Describes a job that must succeed once on any machine of a fleet. It is immutable. */
+public final class Once {
+  /** A week covers machines that start a job days late. */
+  static final Duration KEEP = Duration.ofDays(7);
+
+  private final Ringfence client;
+  private final String name;
+  private final LockRequest request;
+  private final Duration keep;
+  private final Duration wait;
+
+  Once(Ringfence client, String name, LockRequest request, Duration keep, Duration wait) {
+    this.client = client;
+    this.name = name;
+    this.request = request;
+    this.keep = keep;
+    this.wait = wait;
+  }
+
+  /** Sets how long the others wait for a caller that dies; by default 10 seconds. */
+  public Once withTtl(Duration ttl) {
+    return new Once(client, name, request.withTtl(ttl), keep, wait);
+  }
+
+  /** Passes a job that hangs to the next caller; see {@link LockRequest#withMaxHold}. */
+  public Once withMaxHold(Duration limit) {
+    return new Once(client, name, request.withMaxHold(limit), keep, wait);
+  }
+
+  /**
+   * Sets how long the cluster remembers the run, from its start: at least 500 ms, by default 7
+   * days. A caller that arrives later repeats the job.
+   */
+  public Once withKeep(Duration time) {
+    Settings.require(
+        Objects.requireNonNull(time, "the time to keep").compareTo(Duration.ofMillis(500)) >= 0,
+        "the time to keep a run must be at least 500 ms, not " + time);
+    return new Once(client, name, request, time, wait);
+  }
+
+  /** Limits the wait for other callers, and for the end of an outage. Zero tries once. */
+  public Once withWait(Duration limit) {
+    return new Once(client, name, request, keep, Objects.requireNonNull(limit, "the wait"));
+  }
+
+  /**
+   * Runs the job in this thread, under the lock of the run's name, unless it has succeeded before.
+   * It waits while another caller runs the job, and through any outage. The next caller repeats a
+   * job that throws, is interrupted or loses its lock, even if it then returns normally.
+   *
+   * @return true if this call has run the job, and false if it had succeeded before
+   * @throws LockLostException if the lock was lost before the cluster confirmed the success
+   * @throws RingfenceException with the reason {@code LOCK_HELD} at the limit of {@link #withWait}.
+   *     {@code UNAVAILABLE} if the call has waited for longer than {@link #withKeep}, because the
+   *     cluster may have forgotten a success
+   */
+  public <E extends Exception> boolean run(Work<E> job) throws E, InterruptedException {
+    Objects.requireNonNull(job, "job");
+    Limit waiting = Limit.of(wait);
+    var run = new OnceRun(client, name, keep);
+    run.peek();
+    while (!run.isDone) {
+      Lock lock =
+          request
+              .tryAcquire(Duration.ofNanos(waiting.nanosLeft()), Lock.Use.SCOPED)
+              .orElseThrow(this::stillRuns);
+      LockLostException loss = lock.<E>run(held -> run.takeTurn(held, job));
+      // After another loss before the job's start, the caller queues again.
+      if (!run.isDone && (run.hasBegun || Session.HELD_TOO_LONG.equals(lock.ending.cause()))) {
+        throw loss;
+      }
+    }
+    return run.hasBegun;
+  }
+
+  private RingfenceException stillRuns() {
+    String message = "another caller still runs \"" + name + "\" (LOCK_HELD)";
+    return new RingfenceException(Kind.REFUSED, "LOCK_HELD", message, null);
+  }
+}
