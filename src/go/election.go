@@ -31,7 +31,8 @@ func (c *Client) Election(name string) *Election { return &Election{c, name} }
 // loss, Lead waits for the work to return, logs its error, and campaigns again, through any outage.
 //
 // If the work returns while it still leads, Lead resigns and returns the work's result. But
-// [ErrUnavailable], [ErrUnknownOutcome] and [ErrLockLost], as from a nested lock, end only the term.
+// [ErrUnavailable], [ErrUnknownOutcome] and [ErrLockLost], as from a nested lock, end only the term,
+// unless the same lock's loss has ended the term before.
 //
 // Lead also returns when ctx ends, the client closes, or the cluster refuses the candidate's first
 // claim. Later refusals are logged, and the campaign goes on: the login may be renewed in a moment.
@@ -41,6 +42,7 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 	}
 	var wasAccepted bool
 	var problem string
+	var lastLost uint64
 	for {
 		wanted := e.client.newClaim(e.name, options)
 		wanted.value, wanted.isScoped = value, true
@@ -62,7 +64,11 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 			return err
 		}
 		err, loss := term.run(ctx, work)
-		if loss == nil && (ctx.Err() != nil || !isOutageOrLoss(err)) {
+		// No new term brings back a lock that was taken outside the campaign.
+		inner, isLoss := errors.AsType[lossError](err)
+		isRepeated := isLoss && inner.session == lastLost
+		lastLost = inner.session
+		if loss == nil && (ctx.Err() != nil || isRepeated || !isOutageOrLoss(err)) {
 			return err
 		}
 		if e.client.open.Err() == nil {

@@ -118,8 +118,16 @@ func (l *Lock) checkWritable() error {
 }
 
 func (l *Lock) lost(reason error) error {
-	return fmt.Errorf("%w: %q: %w", ErrLockLost, l.Name(), reason)
+	return lossError{fmt.Errorf("%w: %q: %w", ErrLockLost, l.Name(), reason), l.claim.session.id}
 }
+
+// A lossError tells the losses of two locks apart, even if they have the same name.
+type lossError struct {
+	error
+	session uint64
+}
+
+func (e lossError) Unwrap() error { return e.error }
 
 func (l *Lock) lose(reason error) {
 	if l.writable.Err() == nil {

@@ -30,6 +30,18 @@ func TestAnInnerLockReadsTheClockOfTheOuterOne(t *testing.T) {
 	}, long), ringfence.ErrLockLost)
 }
 
+func TestTheLossOfALockFromOutsideEndsTheCampaignInItsSecondTerm(t *testing.T) {
+	client, terms := ringfencetest.Start(t).Client(), 0
+	outside := must(client.Lock(t.Context(), "outside", long))
+	defer outside.Release()
+	outside.Expire()
+	is(t, client.Election("boss").Lead(t.Context(), "me", func(context.Context, *ringfence.Lock) error {
+		terms++
+		return outside.Err()
+	}, long), ringfence.ErrLockLost, "outside")
+	equal(t, terms, 2)
+}
+
 func TestTheLastWriteSucceedsWhileTheClientCloses(t *testing.T) {
 	server := ringfencetest.Start(t)
 	client := server.Client()

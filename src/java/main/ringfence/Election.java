@@ -50,7 +50,8 @@ public final class Election {
    * Campaigns, and runs the work in this thread in each term. After a loss it waits for the work to
    * return, logs its exception, and campaigns again, through any outage. If the work returns or
    * throws while it still leads, this method resigns and does the same. But {@code UNAVAILABLE},
-   * {@code UNKNOWN_OUTCOME} and {@code LOCK_LOST}, as from a nested lock, end only the term.
+   * {@code UNKNOWN_OUTCOME} and {@code LOCK_LOST}, as from a nested lock, end only the term, unless
+   * the same lock's loss has ended the term before.
    *
    * @throws RingfenceException if the client closes, or the cluster refuses the candidate's first
    *     claim. Later refusals are logged, and the campaign goes on
@@ -58,10 +59,11 @@ public final class Election {
   public <E extends Exception> void lead(String id, Work<E> work) throws E, InterruptedException {
     Objects.requireNonNull(work, "work");
     Claimant claimant = request.withValue(id).claimant();
+    var setback = new AtomicReference<Throwable>();
     while (true) {
       Lock term = claimant.campaign(Limit.until(calls.open), Lock.Use.SCOPED);
-      var setback = new AtomicReference<Exception>();
-      LockLostException loss = term.<E>run(held -> setback.set(serve(held, work)));
+      Throwable earlier = setback.getAndSet(null);
+      LockLostException loss = term.<E>run(held -> setback.set(serve(held, work, earlier)));
       if (loss == null && setback.get() == null) {
         return;
       }
@@ -76,23 +78,28 @@ public final class Election {
   }
 
   /** Runs the work, and returns the outage or the inner loss that has ended it, or null. */
-  private static <E extends Exception> Exception serve(Lock term, Work<E> work)
+  private static <E extends Exception> Throwable serve(Lock term, Work<E> work, Throwable earlier)
       throws E, InterruptedException {
     try {
       work.run(term);
       return null;
     } catch (Exception error) {
+      Throwable cause = error;
+      while (cause instanceof ExecutionException || cause instanceof CompletionException) {
+        cause = cause.getCause();
+      }
       // A failed clean-up may have replaced the InterruptedException that stops the service.
-      if (term.isLost() || !isOutageOrLoss(error) || Interrupter.innermost().wasCancelled()) {
+      if (term.isLost() || !isSetback(cause, earlier) || Interrupter.innermost().wasCancelled()) {
         throw error;
       }
-      return error;
+      return cause;
     }
   }
 
-  private static boolean isOutageOrLoss(Throwable error) {
-    if (error instanceof ExecutionException || error instanceof CompletionException) {
-      return isOutageOrLoss(error.getCause());
+  private static boolean isSetback(Throwable error, Throwable earlier) {
+    if (error instanceof LockLostException loss && earlier instanceof LockLostException last) {
+      // No new term brings back a lock that was taken outside the campaign.
+      return loss.session != last.session;
     }
     return error instanceof RingfenceException own
         && List.of(Kind.UNAVAILABLE, Kind.UNKNOWN_OUTCOME, Kind.LOCK_LOST).contains(own.kind());

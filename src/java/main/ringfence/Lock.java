@@ -121,7 +121,7 @@ public final class Lock implements AutoCloseable {
   }
 
   LockLostException loss() {
-    return new LockLostException(name(), ending.cause());
+    return new LockLostException(this, ending.cause());
   }
 
   /** Like {@link #check}, but passes during a clean stop, while the claim is still there. */
@@ -165,7 +165,7 @@ public final class Lock implements AutoCloseable {
     if (isLost()) {
       return loss();
     }
-    return wasEmpty.getNow(false) ? new LockLostException(name(), Session.REVOKED) : null;
+    return wasEmpty.getNow(false) ? new LockLostException(this, Session.REVOKED) : null;
   }
 
   /** Ends the lock's use of the client. */

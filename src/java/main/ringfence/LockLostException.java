@@ -4,7 +4,11 @@ package ringfence;
 public final class LockLostException extends RingfenceException {
   private static final long serialVersionUID = 1;
 
-  LockLostException(String name, String why) {
-    super(RingfenceException.Kind.LOCK_LOST, "the lock \"" + name + "\" was lost: " + why);
+  /** Tells the losses of two locks apart, even if they have the same name. */
+  final long session;
+
+  LockLostException(Lock lock, String why) {
+    super(RingfenceException.Kind.LOCK_LOST, "the lock \"" + lock.name() + "\" was lost: " + why);
+    session = lock.session.id;
   }
 }

@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.RejectedExecutionException;
@@ -111,6 +112,35 @@ class ServiceTest {
     Election election = client.election("boss").withTtl(LONG);
     assertThrows(InterruptedException.class, () -> election.lead("me", work));
     assertEquals(2, terms.get());
+  }
+
+  @Test
+  void lossFromOutsideEndsTheCampaignInItsSecondTerm(Ringfence client) throws Exception {
+    Lock outside = client.lock("outside").withTtl(LONG).acquire();
+    expire(outside);
+    var terms = new AtomicInteger();
+    Work<ExecutionException> work =
+        term -> {
+          terms.incrementAndGet();
+          inThread(() -> outside.kv().put("key", "")).get();
+        };
+    Election election = client.election("boss").withTtl(LONG);
+    assertThrows(ExecutionException.class, () -> election.lead("me", work));
+    assertEquals(2, terms.get());
+  }
+
+  @Test
+  void stopWinsOverAnOutageInTheCleanup(Ringfence client) {
+    var terms = new AtomicInteger();
+    Work<RuntimeException> work =
+        term -> {
+          assertEquals(1, terms.incrementAndGet());
+          new Thread(Thread.currentThread()::interrupt).start();
+          assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+          throw new RingfenceException(RingfenceException.Kind.UNAVAILABLE, "a test");
+        };
+    Election election = client.election("boss").withTtl(LONG);
+    assertThrows(RingfenceException.class, () -> election.lead("me", work));
   }
 
   @Test
