@@ -22,7 +22,8 @@ import (
 var (
 	members    []*grpc.ClientConn
 	validUntil atomic.Pointer[time.Time]
-	finished   atomic.Bool
+	// The end of the work cancels the poll, so that the release need not wait for it.
+	working, finish = context.WithCancel(context.Background())
 )
 
 func work(token uint64) {
@@ -33,16 +34,19 @@ func work(token uint64) {
 		fmt.Printf("step %d with token %d\n", step, token) // Your work.
 		time.Sleep(300 * time.Millisecond)
 	}
-	finished.Store(true)
+	finish()
 }
 
-// call tries the members in turn, until one answers.
-func call(send func(context.Context, *grpc.ClientConn) error) {
+// call tries the members in turn, until one answers or ctx ends.
+func call(ctx context.Context, send func(context.Context, *grpc.ClientConn) error) {
 	for waited := time.Duration(0); ; {
 		sent, timeout := time.Now(), min(max(time.Second, waited*3/2), 4*time.Second)
-		ctx, cancel := context.WithTimeout(context.Background(), timeout)
-		err := send(ctx, members[0])
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		err := send(attempt, members[0])
 		cancel()
+		if ctx.Err() != nil {
+			return
+		}
 		waited = time.Since(sent)
 		switch status.Code(err) {
 		case codes.OK, codes.NotFound:
@@ -66,8 +70,8 @@ func main() {
 		members = append(members, member)
 	}
 	request := &pb.LockHoldRequest{Name: os.Args[1], HolderId: rand.Uint64() >> 1}
-	for !finished.Load() {
-		call(func(ctx context.Context, member *grpc.ClientConn) error {
+	for working.Err() == nil {
+		call(working, func(ctx context.Context, member *grpc.ClientConn) error {
 			sent := time.Now()
 			answer, err := pb.NewLockClient(member).Hold(ctx, request)
 			if err != nil {
@@ -84,7 +88,7 @@ func main() {
 			return nil
 		})
 	}
-	call(func(ctx context.Context, member *grpc.ClientConn) error {
+	call(context.Background(), func(ctx context.Context, member *grpc.ClientConn) error {
 		_, err := pb.NewSessionClient(member).Close(ctx, &pb.SessionCloseRequest{SessionId: request.HolderId})
 		return err
 	})

@@ -1,5 +1,6 @@
 import secrets
 import threading
+from contextlib import suppress
 from time import monotonic, sleep
 
 import grpc
@@ -18,13 +19,21 @@ class Hold(threading.Thread):
     def held(self) -> bool:
         return not self.over and monotonic() < self.valid_until
 
+    def release(self) -> None:
+        self.over = True
+        with suppress(grpc.RpcError):  # The thread closes again after its poll, and retries.
+            self.close(self.members[0])
+
+    def close(self, member: grpc.Channel) -> None:
+        request = session_pb2.SessionCloseRequest(session_id=self.request.holder_id)
+        session_pb2_grpc.SessionStub(member).Close(request, timeout=self.timeout)
+
     def run(self) -> None:
         while True:
             member, sent = self.members[0], monotonic()
             try:
                 if self.over:
-                    close = session_pb2.SessionCloseRequest(session_id=self.request.holder_id)
-                    session_pb2_grpc.SessionStub(member).Close(close, timeout=self.timeout)
+                    self.close(member)
                     return
                 answer = lock_pb2_grpc.LockStub(member).Hold(self.request, timeout=self.timeout)
                 self.request.token, self.request.state = answer.token, answer.state

@@ -21,5 +21,5 @@ try:
         print(f"step {step} with token {hold.request.token}", flush=True)  # Your work.
         time.sleep(0.3)
 finally:
-    hold.over = True
+    hold.release()
     hold.join(5)

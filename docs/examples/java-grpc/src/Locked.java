@@ -15,6 +15,8 @@ public class Locked {
         Set.of(INVALID_ARGUMENT, FAILED_PRECONDITION, PERMISSION_DENIED, UNAUTHENTICATED, UNIMPLEMENTED);
     static final List<ManagedChannel> members = new ArrayList<>();
     static volatile long validUntil;
+    // The end of the work cancels the poll, so that the release need not wait for it.
+    static final Context.CancellableContext working = Context.ROOT.withCancellation();
 
     static void work(long token) {
         for (int step = 1; step <= 10; step++) {
@@ -35,7 +37,7 @@ public class Locked {
                 send.accept(members.get(0), timeout);
                 return;
             } catch (StatusRuntimeException error) {
-                if (error.getStatus().getCode() == NOT_FOUND) return;
+                if (error.getStatus().getCode() == NOT_FOUND || Context.current().isCancelled()) return;
                 if (FINAL.contains(error.getStatus().getCode())) throw error;
                 timeout = Math.min(Math.max(1000, (System.nanoTime() - sent) / 1_000_000 * 3 / 2), 4000);
                 members.get(0).resetConnectBackoff();
@@ -52,7 +54,8 @@ public class Locked {
         }
         var request = LockHoldRequest.newBuilder().setName(args[0]).setHolderId(new SecureRandom().nextLong() >>> 1);
         Thread work = null;
-        while (request.getState() != HoldState.HOLD_STATE_LOST && (work == null || work.isAlive())) {
+        Context outside = working.attach();
+        while (request.getState() != HoldState.HOLD_STATE_LOST && !working.isCancelled()) {
             call((member, timeout) -> {
                 long sent = System.nanoTime();
                 var answer = LockGrpc.newBlockingStub(member)
@@ -62,10 +65,15 @@ public class Locked {
             });
             if (work == null && request.getState() != HoldState.HOLD_STATE_WAITING) {
                 long token = request.getToken();
-                work = new Thread(() -> work(token));
+                work = new Thread(() -> {
+                    try (working) {
+                        work(token);
+                    }
+                });
                 work.start();
             }
         }
+        working.detach(outside);
         work.join();
         var close = SessionCloseRequest.newBuilder().setSessionId(request.getHolderId()).build();
         call((member, timeout) -> SessionGrpc.newBlockingStub(member)

@@ -24,6 +24,6 @@ while True:
         time.sleep(0.02)
         now = time.monotonic()
     is_lost = not hold.held()
-    hold.over = True
+    hold.release()
     print(json.dumps({"token": hold.request.token, "began": began, "checked": checked, "lost": is_lost}), flush=True)
     hold.join()

@@ -92,7 +92,7 @@ def lock(job: Command, inbox: queue.Queue[Command]) -> None:
             say(job, "written", put(hold, command, next(sequence)))
         else:
             result = "" if command["do"] == "finish" else "cancelled"
-    hold.over = True
+    hold.release()
     say(job, "ended", result)
 
 
