@@ -116,3 +116,10 @@ DRIVERS: dict[str, Callable[[], list[str]]] = {
     "java": lambda: java("Driver"),
     "stubs": lambda: on_stubs("driver.py"),
 }
+CANDIDATES: dict[str, Callable[[], list[str]]] = {
+    "rust": DRIVERS["rust"],
+    "python": lambda: python("candidate.py"),
+    "node": lambda: ["node", str(packages() / "node/application/candidate.mjs")],
+    "go": lambda: go("candidate"),
+    "java": lambda: java("Candidate"),
+}

@@ -6,12 +6,14 @@ import { Client, CompactedError, WaitTimeoutError } from "ringfence";
 /**
  * @typedef {{id: string, name: string, value: string}} Target
  * @typedef {Target & {ttl?: number, limit?: number, after?: number}} Command
+ * @typedef {import("ringfence").Lock} Lock
+ * @typedef {(_?: unknown) => void} Settle
  */
 
 const client = new Client({ timeout: 60_000 });
 /** @type {Record<string, AbortController>} */
 const waits = {};
-/** @type {Record<string, {lock: import("ringfence").Lock, finish: (_?: unknown) => void}>} */
+/** @type {Record<string, {lock: Lock, finish: Settle, fail: Settle}>} */
 const holds = {};
 
 /** @type {(id: string, event: string, value: unknown) => void} */
@@ -28,13 +30,29 @@ const report = async (id, event, call) => {
   }
 };
 
-/** @type {(id: string, lock: import("ringfence").Lock) => Promise<void>} */
+/** @type {(id: string, lock: Lock) => Promise<void>} */
 const work = async (id, lock) => {
   const reportLoss = () => say(id, "lost", true);
   lock.signal.addEventListener("abort", reportLoss);
   say(id, "acquired", lock.token);
-  await new Promise((finish) => (holds[id] = { lock, finish }));
+  await new Promise((finish, fail) => (holds[id] = { lock, finish, fail }));
   lock.signal.removeEventListener("abort", reportLoss);
+};
+
+/** @type {(client: Client, command: Command, term: Lock) => Promise<unknown>} */
+const step = async (client, { id, name, value, ttl, limit }, term) => {
+  /** @type {(lock: Lock) => Promise<void>} */
+  const job = async (lock) => {
+    say(id, "working", true);
+    while (value === "read") await client.kv.get("key").then(() => lock.sleep(100));
+    await lock.sleep();
+  };
+  if (value === "fail") throw new Error("the job failed");
+  if (value === "read") return job(term);
+  if (value === "swallow") await term.sleep().catch(() => {});
+  const options = { ttl: limit ?? ttl, signal: term.signal };
+  if (value === "once") return client.once(`${name}-job`, options, job);
+  return client.withLock(`${name}-job`, options, job);
 };
 
 /** @type {Record<string, (command: Command) => Promise<void>>} */
@@ -49,6 +67,40 @@ const jobs = {
       if (term.held) return;
     }
   },
+  async once({ id, name, ttl }) {
+    const { signal } = (waits[id] = new AbortController());
+    const ran = await client.once(name, { ttl, signal }, async (lock) => {
+      await work(id, lock);
+      signal.throwIfAborted(); // The option ends only the wait.
+    });
+    say(id, "ran", ran);
+  },
+  async reenter({ id, name, ttl }) {
+    await client.withLock(name, { ttl, shared: true }, async (lock) => {
+      await work(id, lock);
+      await client.withLock(name, { ttl, shared: true }, () => {});
+    });
+  },
+  async deploy({ id, name, ttl }) {
+    const stop = new AbortController();
+    const campaigns = [name, `${name}-standby`].map((election) =>
+      client.election(election).whileLeading({ ttl, signal: stop.signal }, async (term) => {
+        await work(id, term);
+        stop.abort();
+      }),
+    );
+    await Promise.all(campaigns);
+    await client.close();
+    process.exit();
+  },
+  async serve(command) {
+    const { id, name, value, ttl, limit } = command;
+    const own = value === "read" ? new Client({ timeout: limit }) : client;
+    await own.election(name).whileLeading({ ttl }, async (term) => {
+      say(id, "acquired", term.token);
+      await step(own, command, term).finally(() => say(id, "stopped", true));
+    });
+  },
   async watch({ id, name, after }) {
     for await (const changes of client.watchRevisions({ prefix: name, after })) {
       if (changes[0].type === "state") say(id, "snapshot", changes[0].keys.size);
@@ -62,6 +114,7 @@ const actions = {
   check: ({ id }) => say(id, "held", holds[id].lock.held),
   put: ({ id, name, value }) => report(id, "written", holds[id].lock.kv.put(name, value)),
   finish: ({ id }) => holds[id].finish(),
+  fail: ({ id }) => holds[id].fail(new Error("the job failed")),
   cancel: ({ id }) => waits[id].abort(),
   close: ({ id }) => report(id, "closed", client.close()),
   count({ id }) {

@@ -2,15 +2,21 @@
 
 import asyncio
 import json
+import os
 import sys
 import threading
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import Any
 
 import ringfence
 from ringfence.aio import Client, Lock
 
 Command = dict[str, Any]
+
+
+class JobError(Exception):
+    pass
 
 
 def say(command: Command, event: str, value: object) -> None:
@@ -25,7 +31,7 @@ async def report(command: Command, event: str, call: Awaitable[object]) -> None:
         say(command, event, "compacted")
     except ringfence.WaitTimeoutError:
         say(command, event, "timeout")
-    except (ringfence.RingfenceError, asyncio.CancelledError) as error:
+    except (ringfence.RingfenceError, asyncio.CancelledError, JobError) as error:
         say(command, event, repr(error))
 
 
@@ -52,11 +58,72 @@ class Job:
                 if term.held:
                     return
 
+    async def once(self) -> None:
+        async def job(lock: Lock) -> None:
+            with suppress(asyncio.CancelledError):
+                await self.work(lock)
+
+        say(self.command, "ran", await self.client.once(self.name, job, ttl=self.options["ttl"]))
+
+    async def reenter(self) -> None:
+        async with self.client.lock(self.name, shared=True, **self.options) as lock:
+            await self.work(lock)
+            async with self.client.lock(self.name, shared=True, **self.options):
+                pass
+
+    async def deploy(self) -> None:
+        async def campaign(name: str) -> None:
+            async for term in self.client.election(name).lead(ttl=self.options["ttl"]):
+                async with term:
+                    say(self.command, "acquired", term.token)
+                    await term.sleep()
+
+        async with self.client, asyncio.TaskGroup() as group:
+            tasks = [group.create_task(campaign(self.name + end)) for end in ("", "-standby")]
+            await self.inbox.get()
+            for task in tasks:
+                task.cancel()
+        os._exit(0)  # As uvicorn does, it skips the exit handlers.
+
+    async def serve(self) -> None:
+        limit = self.command.get("limit", 0) / 1000 or self.options["ttl"]
+        client = Client(timeout=limit) if self.command["value"] == "read" else self.client
+        async for term in client.election(self.name).lead(ttl=self.options["ttl"]):
+            async with term:
+                say(self.command, "acquired", term.token)
+                try:
+                    await self.step(client, self.command["value"], limit)
+                finally:
+                    say(self.command, "stopped", True)
+
+    async def step(self, client: Client, step: str, ttl: float) -> None:
+        async def job() -> None:
+            say(self.command, "working", True)
+            while step == "read":
+                await client.kv.get("key")
+                await asyncio.sleep(0.1)
+            await asyncio.Event().wait()
+
+        if step == "fail":
+            raise JobError("the job failed")
+        if step == "swallow":
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+        if step == "read":
+            await job()
+        elif step == "once":
+            await client.once(f"{self.name}-job", job, ttl=ttl)
+        else:
+            async with client.lock(f"{self.name}-job", ttl=ttl):
+                await job()
+
     async def work(self, lock: Lock) -> None:
         say(self.command, "acquired", lock.token)
         while (command := await self.inbox.get())["do"] != "finish":
             if command["do"] == "check":
                 say(command, "held", lock.held)
+            elif command["do"] == "fail":
+                raise JobError("the job failed")
             else:
                 await report(command, "written", lock.kv.put(command["name"], command["value"]))
 
@@ -77,7 +144,7 @@ async def main() -> None:
     async for line in lines:
         command = json.loads(line)
         match command["do"]:
-            case "lock" | "lead" | "watch":
+            case "lock" | "lead" | "watch" | "once" | "serve" | "reenter" | "deploy":
                 jobs[command["id"]] = Job(client, command)
             case "cancel":
                 jobs[command["id"]].task.cancel()

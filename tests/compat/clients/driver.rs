@@ -1,12 +1,15 @@
 //! The conformance suite's driver for the Rust client. `drivers.py` describes its protocol.
+//! With a database's address as its argument, the program is a candidate of `election.py` instead.
+
+mod candidate;
 
 use std::{collections::HashMap, time::Duration};
 
-use ringfence_client::{Client, Error, LockGuard, Op, Result, Txn, WatchItem, WatchOptions};
+use ringfence_client::{Client, Error, LockGuard, OnceTurn, Op, Result, Txn, WatchItem, WatchOptions};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, stdin},
-    runtime::Handle,
+    runtime::{Builder, Handle},
     sync::mpsc,
 };
 
@@ -34,6 +37,10 @@ fn describe<T>(result: Result<T>) -> String {
     }
 }
 
+fn job_failed() -> Error {
+    Error::InvalidArgument { message: "the job failed".to_owned() }
+}
+
 impl Job {
     fn millis(&self, field: &str) -> Duration {
         Duration::from_millis(self.command[field].as_u64().unwrap_or_default())
@@ -43,6 +50,14 @@ impl Job {
         let result = match text(&self.command, "do") {
             "lock" => self.lock().await,
             "lead" => self.lead().await,
+            "once" => self.once().await,
+            "serve" => self.serve().await,
+            "deploy" => {
+                // With worker threads, a flush can overtake the client's other tasks.
+                let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+                Box::leak(Box::new(runtime.expect("a thread starts"))).spawn(self.deploy());
+                return;
+            }
             _ => self.watch().await,
         };
         say(&self.command, "ended", describe(result));
@@ -94,6 +109,72 @@ impl Job {
         }
     }
 
+    async fn once(&mut self) -> Result<()> {
+        let once = self.client.once(text(&self.command, "name"));
+        let guard = self.client.lock(once.name()).ttl(self.millis("ttl")).acquire().await?;
+        let turn = once.begin(&guard).await?;
+        let ran = matches!(turn, OnceTurn::Ours(_));
+        if let OnceTurn::Ours(run) = turn {
+            say(&self.command, "acquired", guard.token());
+            if self.inbox.recv().await.is_none_or(|command| command["do"] != "finish") {
+                return Err(job_failed());
+            }
+            run.finish().await?;
+        }
+        say(&self.command, "ran", ran);
+        guard.release().await
+    }
+
+    async fn deploy(mut self) -> Result<()> {
+        let client = Client::from_environment()?.with_deadline(Duration::from_mins(1));
+        let name = text(&self.command, "name");
+        let leader = client.latch(name).ttl(self.millis("ttl")).start();
+        let standby = client.latch(format!("{name}-standby")).ttl(self.millis("ttl")).start();
+        say(&self.command, "acquired", leader.wait_for_leadership().await?);
+        self.inbox.recv().await;
+        leader.close().await?;
+        standby.close().await?;
+        client.flush().await;
+        std::process::exit(0)
+    }
+
+    /// A latch never sees the work's errors, so the program itself ends the term.
+    async fn serve(&self) -> Result<()> {
+        let latch = self.client.latch(text(&self.command, "name")).ttl(self.millis("ttl")).start();
+        loop {
+            let token = latch.wait_for_leadership().await?;
+            say(&self.command, "acquired", token);
+            if self.command["value"] == "fail" {
+                return Err(job_failed());
+            }
+            let still_leads = tokio::select! {
+                () = candidate::term_ends(&latch, token) => false,
+                _ = self.step() => true,
+            };
+            say(&self.command, "stopped", true);
+            if still_leads {
+                let _ = latch.step_down().await;
+            }
+        }
+    }
+
+    async fn step(&self) -> Result<()> {
+        let limit = self.millis(if self.command["limit"].is_null() { "ttl" } else { "limit" });
+        if self.command["value"] == "read" {
+            say(&self.command, "working", true);
+            loop {
+                self.client.kv().with_deadline(limit).get("key").await?;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+        let once = self.client.once(format!("{}-job", text(&self.command, "name")));
+        let guard = self.client.lock(once.name()).ttl(limit).acquire().await?;
+        let _turn = if self.command["value"] == "once" { Some(once.begin(&guard).await?) } else { None };
+        say(&self.command, "working", true);
+        guard.lost().await;
+        Ok(())
+    }
+
     async fn watch(&mut self) -> Result<()> {
         let options = WatchOptions::prefix(text(&self.command, "name"));
         let options = match self.command["after"].as_u64() {
@@ -136,13 +217,16 @@ async fn work(inbox: &mut mpsc::UnboundedReceiver<Value>, guard: &LockGuard) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
+    if let Some(database) = std::env::args().nth(1) {
+        return candidate::run(&database).await;
+    }
     let mut client = Some(Client::from_environment()?.with_deadline(Duration::from_mins(1)));
     let mut jobs = HashMap::<String, mpsc::UnboundedSender<Value>>::new();
     let mut lines = BufReader::new(stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let command: Value = serde_json::from_str(&line)?;
         match text(&command, "do") {
-            "lock" | "lead" | "watch" => {
+            "lock" | "lead" | "watch" | "once" | "serve" | "deploy" => {
                 let (sender, inbox) = mpsc::unbounded_channel();
                 jobs.insert(text(&command, "id").to_owned(), sender);
                 tokio::spawn(Job { client: client.clone().ok_or("the client is closed")?, command, inbox }.run());
@@ -154,6 +238,8 @@ async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
                 say(&command, "closed", true);
             }
             "count" => say(&command, "threads", Handle::current().metrics().num_alive_tasks()),
+            // A failed or cancelled `once` has ended already.
+            "finish" => drop(jobs[text(&command, "id")].send(command.clone())),
             _ => jobs[text(&command, "id")].send(command.clone())?,
         }
     }

@@ -9,14 +9,28 @@ are milliseconds. A result is "" for success, "timeout", "compacted", or any oth
 | lock | name, ttl, limit of the wait | acquired: the token; lost; ended: the result |
 | lead | name, ttl | The same, for each term. It ends at a `finish` without a loss |
 | watch | name, after | snapshot: the number of keys; change: [revision, keys]; ended |
+| once | name, ttl | acquired: the token, if the job begins; ran: a boolean; ended |
+| serve | name, ttl, value, limit | In each term: acquired; working; stopped. Then ended |
+| reenter | name, ttl | acquired, for a shared lock. At `finish` its work takes that lock again |
+| deploy | name, ttl | Campaigns for NAME and NAME-standby. At `finish` it closes and exits |
 | check | | held: the client's local check |
 | put | name, value | written: the result of a fenced write |
 | finish | | The work under the lock returns. Until then it runs, even after a loss |
-| cancel | | The wait is abandoned |
+| fail | | The work fails with the application's error, "the job failed" |
+| cancel | | The wait or the `once` is abandoned |
 | close | | closed |
 | count | | threads: the threads or tasks that run beside the driver's loop |
 
 A `lock` with `detached` is never finished, so a driver need not keep a thread for it.
+
+`serve` campaigns as the manual shows, and catches none of its work's errors. `value` is the work:
+
+| value | Work |
+|---|---|
+| lock, once | Sleeps under NAME-job, whose TTL is `limit` or else `ttl` |
+| read | Reads a key again and again, with the timeout `limit` |
+| swallow | Sleeps, ignores the term's loss, and goes on as `lock` |
+| fail | Fails with the application's error |
 """
 
 import json
@@ -55,6 +69,7 @@ class Driver:
     ) -> None:
         self.client, self.members = client, members
         self.tokens: dict[str, int] = {}
+        self.may_exit = False
         self.queues: dict[tuple[str, str], queue.Queue[Any]] = {}
         self.log = (members.directory / f"{client}.log").open("a", buffering=1)
         self.process = subprocess.Popen(
@@ -81,7 +96,7 @@ class Driver:
         self.process.wait()
         self.reader.join()
         self.log.close()
-        if code is not None:
+        if code is not None and not self.may_exit:
             failures[self.client] = (
                 f"exited with {code}:\n{Path(self.log.name).read_text()[-3000:]}"
             )
@@ -91,6 +106,10 @@ class Driver:
 
     def events(self, job: str, event: str) -> queue.Queue[Any]:
         return self.queues.setdefault((job, event), queue.Queue())
+
+    def count(self, job: str, *events: str) -> int:
+        """Counts the events that no `expect` has taken."""
+        return sum(self.events(job, event).qsize() for event in events)
 
     def send(self, do: str, job: str = "", **fields: object) -> None:
         line = json.dumps({"do": do, "id": job, "name": self.name(job), "ttl": LONG_TTL, **fields})

@@ -1,6 +1,14 @@
-"""Candidates in Go, Java and Python, which write their tokens to a fenced table while they lead.
+"""Services in all five languages, which share one election and one periodic `once`.
 
-For each leadership check that passes, a candidate prints its token and the times around the check.
+The leader writes its token to a fenced table. Each period has two seconds. While the file in
+FAILING exists, the leader's work and the job fail. SIGTERM stops a service. It prints these lines,
+with times in microseconds:
+
+| Line | When |
+|---|---|
+| leads TOKEN BEFORE AFTER | A leadership check has passed between these times |
+| runs PERIOD TOKEN BEFORE AFTER | The same, for a check of the job's lock |
+| done PERIOD RAN TIME | `once` has returned true or false |
 """
 
 import itertools
@@ -13,34 +21,41 @@ import time
 from collections import Counter
 
 import builds
+import periods
+from cluster import PATIENCE_S
 from drivers import Stage, same
 from members import Members, until
 from proxy import Proxy
 from sql import Database
 
-CLIENTS = ["go", "java", "python"]
+CLIENTS = ["go", "java", "python", "node", "rust"]
 FAULTS = list(itertools.product(["kill", "pause", "cut"], ["candidate", "member"]))
+FAULTS += [("deploy", "candidate"), ("fail", "jobs"), ("kill", "cluster")]
+# A JVM that has run its shutdown hooks still reports the signal.
+CLEAN_EXITS = {"java": 128 + signal.SIGTERM}
+
+
+def now() -> int:
+    return time.time_ns() // 1000
 
 
 class Candidate:
     def __init__(self, client: str, stage: Stage, members: Members, database: Database) -> None:
-        if client == "go":
-            program = [*builds.go("candidate"), database.kind]
-        else:
-            program = (
-                builds.java("Candidate") if client == "java" else builds.python("candidate.py")
-            )
-        self.command = [*program, database.addresses[client]]
+        self.client = client
+        kind = [database.kind] if client == "go" else []
+        self.command = [*builds.CANDIDATES[client](), *kind, database.addresses[client]]
         self.log = stage.directory / f"{client}-{database.kind}.log"
         self.proxy = Proxy(members.ports)
         self.environment = members.environment | {
-            "RINGFENCE_ENDPOINTS": ",".join(self.proxy.addresses)
+            "RINGFENCE_ENDPOINTS": ",".join(self.proxy.addresses),
+            "FAILING": str(stage.directory / "failing"),
         }
         self.start()
         stage.cleanups.callback(self.proxy.close)
         stage.cleanups.callback(self.kill)
 
     def start(self) -> None:
+        self.started = now()
         with self.log.open("a") as log:
             self.process = subprocess.Popen(
                 self.command, env=self.environment, stdout=log, stderr=log
@@ -54,12 +69,32 @@ class Candidate:
         until(f"{self.log} has `{pattern}`", lambda: re.search(pattern, self.log.read_text()))
 
     def checks(self) -> list[tuple[int, ...]]:
-        lines = re.findall(r"^leads (\d+) (\d{16}) (\d{16})$", self.log.read_text(), re.MULTILINE)
+        lines = self.lines(r"leads (\d+) (\d{16}) (\d{16})")
         return [tuple(map(int, line)) for line in lines]
+
+    def lines(self, pattern: str) -> list[tuple[str, ...]]:
+        return re.findall(f"^{pattern}$", self.log.read_text(), re.MULTILINE)
+
+    def steps(self) -> list[periods.Step]:
+        lines = self.lines(r"runs (\d+) (\d+) (\d{16}) (\d{16})")
+        return [periods.Step(*map(int, line)) for line in lines]
+
+    def results(self) -> list[periods.Result]:
+        lines = self.lines(r"done (\d+) (true|false) (\d{16})")
+        return [periods.Result(int(period), ran == "true", int(at)) for period, ran, at in lines]
+
+    def until_once_returns(self, after: int) -> None:
+        until(f"{self.client} calls `once`", lambda: any(one.at > after for one in self.results()))
 
     def suffer(self, fault: str, seconds: float) -> None:
         if fault == "kill":
             self.kill()
+            self.start()
+        elif fault == "deploy":
+            self.until_once_returns(self.started)  # By then it handles the signal.
+            self.process.terminate()
+            code = self.process.wait(PATIENCE_S)
+            same(f"the exit code of {self.client}", code, CLEAN_EXITS.get(self.client, 0))
             self.start()
         elif fault == "pause":
             self.process.send_signal(signal.SIGSTOP)
@@ -101,9 +136,50 @@ def until_written(database: Database) -> None:
     until("a leader writes again", lambda: database.rows() > rows + 1)
 
 
+def until_all_campaign(members: Members, candidates: dict[str, Candidate]) -> None:
+    missing = set(candidates)
+
+    def has_seen_all() -> bool:
+        exited = [name for name, one in candidates.items() if one.process.poll() is not None]
+        same("the services that have exited", exited, [])
+        lock = members.api("GET", "locks/boss")
+        missing.difference_update(claim["value"] for claim in lock["owners"] + lock["waiters"])
+        return not missing
+
+    until("all campaign", has_seen_all)
+
+
+def until_each_has_led(members: Members, candidates: dict[str, Candidate]) -> None:
+    """Deposes one leader after another. A candidate campaigns only after its work has stopped."""
+    begun, waiting = now(), set(candidates)
+
+    def depose() -> bool:
+        for owner in members.api("GET", "locks/boss")["owners"]:
+            if any(check[1] > begun for check in candidates[owner["value"]].checks()[-1:]):
+                waiting.discard(owner["value"])
+                # The term may have ended by itself.
+                members.request(0, "DELETE", f"/v1/locks/boss?token={owner['token']}")
+        return not waiting
+
+    until("each candidate has led", depose)
+    until_all_campaign(members, candidates)
+    for candidate in candidates.values():
+        candidate.until_once_returns(begun)
+
+
+def fail_jobs(stage: Stage, candidates: dict[str, Candidate], seconds: float) -> None:
+    (stage.directory / "failing").touch()
+    time.sleep(seconds)
+    for candidate in candidates.values():
+        candidate.until("the work failed")
+        candidate.until("the job failed")
+    (stage.directory / "failing").unlink()
+
+
 def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
     """Causes each kind of fault at least once. RINGFENCE_SEED picks other targets and lengths."""
     same("the checker's verdict on an overlap", overlaps([(1, 1, 2), (2, 3, 4), (1, 5, 6)]), [1])
+    periods.check_the_checker()
     database, members = Database("postgres", stage), stage.cluster(3)
     database.install_fence()
     peers = [Proxy([int(address.split(":")[1])]) for address in members.peers]
@@ -113,13 +189,13 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
     members.start()
     members.proxy.cut()  # Each candidate has only its own proxy.
     candidates = {one: Candidate(one, stage, members, database) for one in clients}
-    until("all campaign", lambda: len(members.queue("boss")) >= len(candidates))
     chance = random.Random(int(os.environ.get("RINGFENCE_SEED", "1")))
     faults: Counter[str] = Counter()
     end = time.monotonic() + seconds
     for fault, target in itertools.cycle(FAULTS):
+        # Otherwise a later restart could hide a dead campaign.
+        until_all_campaign(members, candidates)
         until_written(database)
-        same("the exit codes", {one.process.poll() for one in candidates.values()}, {None})
         same("the members' exit codes", {one.poll() for one in members.processes.values()}, {None})
         if len(faults) == len(FAULTS) and time.monotonic() > end:
             break
@@ -128,11 +204,34 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
         if target == "member":
             member = members.leader() if hits_leader else chance.choice(members.all)
             harm_member(members, member, peers[member], fault, length)
+        elif target == "cluster":
+            members.stop()
+            time.sleep(length * 2)
+            members.start()
+        elif target == "jobs":
+            fail_jobs(stage, candidates, length)
         else:
             owners = until("one leads", lambda: members.api("GET", "locks/boss")["owners"])
             name = owners[0]["value"] if hits_leader else chance.choice(list(candidates))
             candidates[name].suffer(fault, length)
+    until_each_has_led(members, candidates)
+    print(f"faults {dict(faults)}")
+    judge_terms(candidates, database)
+    judge_periods(candidates)
 
+
+def judge_periods(candidates: dict[str, Candidate]) -> None:
+    steps = sorted(step for one in candidates.values() for step in one.steps())
+    results = [result for one in candidates.values() for result in one.results()]
+    same("jobs were recorded", bool(steps), True)
+    same("the finished periods that ran again", periods.repeated(steps, results), [])
+    for period, own in itertools.groupby(steps, lambda step: step.period):
+        same(f"the overlaps in period {period}", overlaps([step[1:] for step in own]), [])
+    runs = {name: sum(result.ran for result in one.results()) for name, one in candidates.items()}
+    print(f"finished periods {runs}; {len({step.token for step in steps})} attempts")
+
+
+def judge_terms(candidates: dict[str, Candidate], database: Database) -> None:
     checks = {name: candidate.checks() for name, candidate in candidates.items()}
     everyone, tokens = list(itertools.chain(*checks.values())), database.tokens()
     same("checks were recorded", bool(everyone), True)
@@ -144,7 +243,7 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
     )
     terms = {name: len({check[0] for check in own}) for name, own in checks.items()}
     same("the terms of all", sum(terms.values()), len({check[0] for check in everyone}))
-    print(f"faults {dict(faults)}; terms {terms}; {len(everyone)} checks; {len(tokens)} rows")
+    print(f"terms {terms}; {len(everyone)} checks; {len(tokens)} rows")
 
 
 def fence(stage: Stage, clients: list[str]) -> None:

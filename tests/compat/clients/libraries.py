@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import builds
+import services
 from builds import HERE, QUICK_JVM, ROOT, WORK
 from drivers import Stage, same
 from members import output, until
@@ -88,7 +89,7 @@ def save_examples(language: str, place: Path) -> str:
     return page
 
 
-def run_examples(stage: Stage, command: Callable[[str], list[str]]) -> None:
+def run_examples(stage: Stage, command: Callable[[str], list[str]], service: list[str]) -> None:
     members = stage.cluster()
     members.start()
     members.cli("kv", "put", "config/colour", "blue")
@@ -107,6 +108,7 @@ def run_examples(stage: Stage, command: Callable[[str], list[str]]) -> None:
     for name in PROGRAMS:
         run(name)
     same("the fenced write", members.api("GET", "kv/report/last")["value"], "done")
+    services.operate(stage, members, service)
 
 
 def go_manual(stage: Stage) -> None:
@@ -132,7 +134,7 @@ def go_manual(stage: Stage) -> None:
     workspace = f"go work init . '{origin}/src/go'; go mod verify"
     output("sh", "-ec", workspace, cwd=project, env=variables)
     same("the examples that gofmt would change", output("gofmt", "-l", project), "")
-    run_examples(stage, lambda name: [str(project / "bin" / name)])
+    run_examples(stage, lambda name: [str(project / "bin" / name)], [f"{project}/bin/service"])
 
 
 def java_manual(stage: Stage) -> None:
@@ -143,6 +145,10 @@ def java_manual(stage: Stage) -> None:
         {builds.VERSION},
     )
     class_path = junit(stage.directory, list(stage.directory.glob("*.java")))
+    source = stage.directory / "shop/Service.java"
+    spring = builds.javac(builds.maven_class_path("spring"), stage.directory / "spring", source)
     run_examples(
-        stage, lambda name: ["java", *QUICK_JVM, "-cp", class_path, f"{name.title()}Example"]
+        stage,
+        lambda name: ["java", *QUICK_JVM, "-cp", class_path, f"{name.title()}Example"],
+        ["java", *QUICK_JVM, "-cp", spring, "shop.Service"],
     )

@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 import builds
+import campaigns  # noqa: F401 (It adds its scenarios.)
 import election
 import holders
 import libraries
@@ -26,7 +27,7 @@ from scenarios import SCENARIOS
 from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
-RULES = [str(number) for number in range(1, 15)]
+RULES = [str(number) for number in range(1, 19)]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
@@ -34,7 +35,7 @@ FOR_STUBS = re.compile(
     r"[12568]-.*|3-forced_release.*|4-(hung_member|narrow_link|rolling_restart)|7-place_in.*"
 )
 THREE_MEMBERS = re.compile(
-    r"election|4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-"
+    r"4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-"
 )
 Tests = dict[str, Callable[[], object]]
 
@@ -108,14 +109,12 @@ def clients(names: list[str]) -> dict[str, str]:
     ours: list[str] = [name for name in ("go", "java") if name in commands]
     busy: Tests = {}
     waiting: Tests = {}
-    candidates = [name for name in election.CLIENTS if name in commands]
-    if len(candidates) > 1 and "election" in parts:
-        compete = partial(election.compete, seconds=0, clients=candidates)
-        waiting["election"] = partial(play, "election", compete, {})
     if ours and "fence" in parts:
         busy["fence"] = partial(play, "fence", partial(election.fence, clients=ours), {})
     if ours and "settings" in parts:
         busy["settings"] = partial(play, "settings", partial(settings.check, clients=ours), {})
+    if stubs and "suite" in parts and not rules:
+        busy["the holder releases at once"] = partial(output, *builds.on_stubs("release.py"))
     for name in ours:
         for part in [part for part in PARTS[:3] if part in parts]:
             busy[f"{name}-{part}"] = partial(
@@ -123,6 +122,8 @@ def clients(names: list[str]) -> dict[str, str]:
             )
     for title, scenario in SCENARIOS.items():
         cast = commands | (stubs if FOR_STUBS.fullmatch(title) else {})
+        if title.startswith("18-"):
+            cast.pop("rust", None)  # A guard belongs to no task, so Rust has no nesting to see.
         if cast and "suite" in parts and title.split("-")[0] in (rules or RULES):
             waiting[f"{title} ({', '.join(cast)})"] = partial(play, title, scenario, cast)
         if "go" in commands and "control" in parts and title in CONTROLS:
@@ -132,6 +133,11 @@ def clients(names: list[str]) -> dict[str, str]:
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
     # So many watches would starve the leases of other scenarios.
     alone |= {title: waiting.pop(title) for title in list(waiting) if "in_turns" in title}
+    candidates = [name for name in election.CLIENTS if name in commands]
+    if len(candidates) > 1 and "election" in parts:
+        # Other scenarios would starve its short leases.
+        compete = partial(election.compete, seconds=0, clients=candidates)
+        alone["election"] = partial(play, "election", compete, {})
     if commands and "storm" in parts:
         alone["storm"] = partial(storm.quick, list(commands))
     results |= run(busy, 3) | run(alone, 1)

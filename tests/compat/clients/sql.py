@@ -48,7 +48,8 @@ class Database:
             ]
             url = f"postgresql://127.0.0.1:{port}/postgres?user=postgres&sslmode=disable"
             self.shell = [f"{programs}/psql", "-qXAt", "-vON_ERROR_STOP=1", url]
-            self.addresses = {"go": url, "java": f"jdbc:{url}", "python": url}
+            self.addresses = dict.fromkeys(("go", "python", "node", "rust"), url)
+            self.addresses["java"] = f"jdbc:{url}"
         else:
             server = [f"{programs}/mysqld", "--no-defaults", f"--datadir={data}", "--user=root"]
             server += [

@@ -15,6 +15,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import ringfence.Change;
 import ringfence.Lock;
+import ringfence.LockRequest;
 import ringfence.Ringfence;
 import ringfence.RingfenceException;
 import ringfence.RingfenceException.Kind;
@@ -52,13 +53,83 @@ final class Driver {
   private final Thread thread;
   private final Semaphore finish = new Semaphore(0);
   private volatile Lock held;
+  private volatile boolean fails;
 
   private Driver(Ringfence client, Command job) {
     this.client = client;
     this.job = job;
-    thread =
-        new Thread(
-            () -> job.report("ended", job.action.equals("watch") ? this::watch : this::hold));
+    thread = new Thread(() -> job.report("ended", this::run));
+  }
+
+  private String run() throws InterruptedException {
+    var ttl = Duration.ofMillis(job.ttl);
+    switch (job.action) {
+      case "once" -> job.say("ran", client.once(job.name).withTtl(ttl).run(this::work));
+      case "serve" -> client.election(job.name).withTtl(ttl).lead("java", this::serve);
+      case "reenter" -> reenter(client.lock(job.name).withTtl(ttl).shared());
+      case "deploy" -> deploy(ttl);
+      default -> {
+        return job.action.equals("watch") ? watch() : hold();
+      }
+    }
+    return "";
+  }
+
+  private void reenter(LockRequest shared) throws InterruptedException {
+    shared.run(
+        lock -> {
+          work(lock);
+          shared.run(this::work);
+        });
+  }
+
+  private void deploy(Duration ttl) throws InterruptedException {
+    try (client;
+        var standby = client.election(job.name + "-standby").withTtl(ttl).latch("java");
+        var leader = client.election(job.name).withTtl(ttl).latch("java")) {
+      standby.start();
+      leader.start();
+      work(leader.await());
+    }
+    Runtime.getRuntime().halt(0);
+  }
+
+  private void serve(Lock term) throws InterruptedException {
+    var limit = Duration.ofMillis(job.limit == null ? job.ttl : job.limit);
+    LockRequest inner = client.lock(job.name + "-job").withTtl(limit);
+    job.say("acquired", term.token());
+    try {
+      switch (job.value) {
+        case "lock" -> inner.run(this::sleep);
+        case "once" -> client.once(job.name + "-job").withTtl(limit).run(this::sleep);
+        case "read" -> read(limit);
+        case "swallow" -> {
+          try {
+            sleep(term);
+          } catch (InterruptedException swallowed) {
+            inner.run(this::sleep);
+          }
+        }
+        default -> throw new IllegalStateException("the job failed");
+      }
+    } finally {
+      job.say("stopped", true);
+    }
+  }
+
+  private void read(Duration timeout) throws InterruptedException {
+    try (var impatient = Ringfence.builder().timeout(timeout).build()) {
+      job.say("working", true);
+      while (true) {
+        impatient.kv().get("key");
+        Thread.sleep(100);
+      }
+    }
+  }
+
+  private void sleep(Lock lock) throws InterruptedException {
+    job.say("working", true);
+    Thread.sleep(Long.MAX_VALUE);
   }
 
   /** Returns null if the lock outlives this thread. */
@@ -90,6 +161,9 @@ final class Driver {
   private void work(Lock lock) {
     announce(lock);
     finish.acquireUninterruptibly();
+    if (fails) {
+      throw new IllegalStateException("the job failed");
+    }
   }
 
   private String put(Command command) throws InterruptedException {
@@ -124,6 +198,10 @@ final class Driver {
         case "check" -> command.say("held", target.held.isHeld());
         case "put" -> command.report("written", () -> target.put(command));
         case "finish" -> target.finish.release();
+        case "fail" -> {
+          target.fails = true;
+          target.finish.release();
+        }
         case "cancel" -> target.thread.interrupt();
         case "count" -> command.say("threads", Thread.activeCount() - 1);
         case "close" ->

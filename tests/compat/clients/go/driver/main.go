@@ -50,6 +50,31 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 		return client.WithLock(ctx, j.Name, j.work, ttl)
 	case "lead":
 		return client.Election(j.Name).Lead(ctx, "go", j.work, ttl)
+	case "once":
+		ran, err := client.Once(ctx, j.Name, j.work, ttl)
+		if err == nil {
+			j.say("ran", ran)
+		}
+		return err
+	case "reenter":
+		return client.WithLock(ctx, j.Name, func(ctx context.Context, lock *ringfence.Lock) error {
+			return errors.Join(j.work(ctx, lock), client.WithLock(ctx, j.Name, j.work, ttl, ringfence.WithShared()))
+		}, ttl, ringfence.WithShared())
+	case "deploy":
+		go client.Election(j.Name+"-standby").Lead(ctx, "go", j.sleep, ttl)
+		go client.Election(j.Name).Lead(ctx, "go", func(ctx context.Context, term *ringfence.Lock) error {
+			j.say("acquired", term.Token())
+			return j.sleep(ctx, term)
+		}, ttl)
+		<-j.inbox
+		client.Close()
+		os.Exit(0)
+	case "serve":
+		return client.Election(j.Name).Lead(context.Background(), "go", func(ctx context.Context, term *ringfence.Lock) error {
+			j.say("acquired", term.Token())
+			defer j.say("stopped", true)
+			return j.step(ctx, client)
+		}, ttl)
 	}
 	start := ringfence.WithSnapshot()
 	if j.After != nil {
@@ -67,6 +92,42 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 	return nil
 }
 
+var errJob = errors.New("the job failed")
+
+func (j job) step(ctx context.Context, client *ringfence.Client) error {
+	limit := cmp.Or(j.Limit, j.TTL) * time.Millisecond
+	switch j.Value {
+	case "fail":
+		return errJob
+	case "read":
+		return j.read(ctx, limit)
+	case "once":
+		_, err := client.Once(ctx, j.Name+"-job", j.sleep, ringfence.WithTTL(limit))
+		return err
+	case "swallow":
+		<-ctx.Done()
+	}
+	return client.WithLock(ctx, j.Name+"-job", j.sleep, ringfence.WithTTL(limit))
+}
+
+func (j job) read(ctx context.Context, timeout time.Duration) error {
+	impatient, err := ringfence.New(ringfence.WithTimeout(timeout))
+	if err != nil {
+		return err
+	}
+	defer impatient.Close()
+	for j.say("working", true); err == nil; time.Sleep(100 * time.Millisecond) {
+		_, err = impatient.KV().List(ctx, "key")
+	}
+	return err
+}
+
+func (j job) sleep(ctx context.Context, _ *ringfence.Lock) error {
+	j.say("working", true)
+	<-ctx.Done()
+	return ctx.Err()
+}
+
 func (j job) work(ctx context.Context, lock *ringfence.Lock) error {
 	j.say("acquired", lock.Token())
 	defer context.AfterFunc(ctx, func() { j.say("lost", context.Cause(ctx).Error()) })()
@@ -77,6 +138,8 @@ func (j job) work(ctx context.Context, lock *ringfence.Lock) error {
 		case "put":
 			_, err := lock.KV().Put(ctx, next.Name, []byte(next.Value))
 			j.say("written", describe(err))
+		case "fail":
+			return errJob
 		default:
 			return nil
 		}
@@ -95,7 +158,7 @@ func main() {
 			return
 		}
 		switch next.Do {
-		case "lock", "lead", "watch":
+		case "lock", "lead", "watch", "once", "serve", "reenter", "deploy":
 			ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(next.Limit*time.Millisecond, time.Hour))
 			started := job{next, make(chan command, 16), cancel}
 			jobs[next.ID] = started
