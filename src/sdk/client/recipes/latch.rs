@@ -82,6 +82,7 @@ impl LatchBuilder {
             candidacy: Observable::new(Candidacy::Waiting),
             closing: Observable::new(false),
             obstacle: Mutex::default(),
+            session: Mutex::default(),
         });
         tokio::spawn(run_candidate(shared.clone()));
         LeaderLatch { shared }
@@ -129,6 +130,8 @@ struct Shared {
     candidacy: Observable<Candidacy>,
     closing: Observable<bool>,
     obstacle: Mutex<Option<Error>>,
+    /// The session of the current campaign.
+    session: Mutex<Option<Session>>,
 }
 
 #[derive(Clone, Debug)]
@@ -264,7 +267,8 @@ impl LeaderLatch {
     }
 
     /// Resigns and closes the latch's session. Leadership ends as soon as this is called, even if
-    /// the call fails. If the cluster is unreachable, the client retries in the background.
+    /// the call fails. If the cluster is unreachable, the client retries in the background. A
+    /// waiting candidate always leaves in the background, so call [`Client::flush`] before an exit.
     ///
     /// # Errors
     /// As [`Session::close`].
@@ -273,7 +277,7 @@ impl LeaderLatch {
         self.shared.close();
         match candidacy {
             Candidacy::Leading { session, .. } => session.close().await,
-            // A waiting candidate's session is closed by the latch's background task.
+            // A waiting candidate's session is closed in the background when `self` is dropped.
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
@@ -286,6 +290,11 @@ fn not_leading() -> Error {
 impl Drop for LeaderLatch {
     fn drop(&mut self) {
         self.shared.close();
+        // The latch's task would close the session too, but a flush could overtake that task.
+        let session = self.shared.session.lock().take();
+        if let Some(session) = session {
+            session.close_soon();
+        }
     }
 }
 
@@ -327,6 +336,7 @@ async fn campaign_forever(shared: &Shared) -> Error {
     let (began, mut has_led) = (Instant::now(), false);
     loop {
         let ended = caught(campaign_once(shared)).await.and_then(|ended| ended);
+        shared.session.lock().take();
         // End the old leadership before the next session is opened.
         shared.advance(Candidacy::Waiting);
         match ended {
@@ -352,6 +362,12 @@ async fn campaign_forever(shared: &Shared) -> Error {
 async fn campaign_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
+    *shared.session.lock() = Some(session.clone());
+    if shared.closing.get() {
+        // Another thread has just dropped the latch, and may have missed this session.
+        shared.session.lock().take();
+        return std::future::pending().await;
+    }
     let (name, suffix) = (shared.name.clone(), shared.suffix.clone());
     let wait =
         QueueWait { names: vec![name.clone()], name, suffix, client, session: &session, bound: None, queued: false };
