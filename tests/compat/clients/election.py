@@ -30,7 +30,8 @@ from sql import Database
 
 CLIENTS = ["go", "java", "python", "node", "rust"]
 FAULTS = list(itertools.product(["kill", "pause", "cut"], ["candidate", "member"]))
-FAULTS += [("deploy", "candidate"), ("fail", "jobs"), ("kill", "cluster")]
+SERVICE_FAULTS = [("deploy", "candidate"), ("fail", "jobs"), ("kill", "cluster")]
+FAULTS += SERVICE_FAULTS
 # A JVM that has run its shutdown hooks still reports the signal.
 CLEAN_EXITS = {"java": 128 + signal.SIGTERM}
 
@@ -201,6 +202,8 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
             break
         faults[f"{fault} {target}"] += 1
         hits_leader, length = chance.random() < 0.8, chance.uniform(1.5, 6)
+        if not seconds and (fault, target) in SERVICE_FAULTS:
+            length = 1.5
         if target == "member":
             member = members.leader() if hits_leader else chance.choice(members.all)
             harm_member(members, member, peers[member], fault, length)
