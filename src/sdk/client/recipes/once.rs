@@ -181,6 +181,8 @@ impl Once {
         loop {
             match self.client.open_session(options.clone()).await {
                 Err(Error::Unavailable { .. }) if lock.is_valid() => sleep(backoff.pause()).await,
+                // Callers queue again after a lost lock, while `Unavailable` would end their call.
+                Err(Error::Unavailable { .. }) => return Err(Error::SessionLost { session: lock.id() }),
                 opened => return opened,
             }
         }
