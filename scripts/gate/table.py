@@ -32,6 +32,7 @@ PACKAGES = "src/python/ src/node/ src/sdk/bindings/ scripts/packages"
 PAGE = "src/protocols/http/page/ tests/compat/page/ scripts/page"
 REDIS = "tests/compat/redis/ scripts/redis docs/from-redis.md"
 ZOOKEEPER = "tests/compat/zookeeper/ scripts/zookeeper docs/from-zookeeper.md"
+ETCD = "tests/compat/etcd/ scripts/benchmark/etcd-server/ docs/from-etcd.md"
 RELEASE = "packaging/ scripts/release scripts/steps.sh"
 
 
@@ -109,6 +110,7 @@ STEPS = [
            "tests/compat/manual/ tests/compat/packaging/ scripts/gate/"),
     verify("zookeeper", TOOLS, "scripts/zookeeper check", f"{ZOOKEEPER} scripts/benchmark/"),
     verify("redis", TOOLS, "scripts/redis check", REDIS),
+    verify("etcd", TOOLS, "tests/compat/etcd/run check", ETCD),
     verify("release", TOOLS, "scripts/release check", f"{RELEASE} .github/ CHANGELOG.md"),
 
     Step("sample", "default", IDLE, "sample --seeds 4 --from 1", paths(BASE, SIMULATION),
@@ -154,6 +156,8 @@ STEPS = [
          "src/common/etcd-proto/ docs/languages.md docs/examples/ scripts/languages", turn=0),
     real("redis", "compat", "scripts/redis", f"{SUITES} {REDIS} src/protocols/redis/",
          installs="install-redis", turn=1),
+    real("etcd", "compat", "tests/compat/etcd/run",
+         f"{SUITES} {ETCD} src/protocols/etcd/ src/engine/service/ src/common/listen/", turn=1),
     real("packages", "compat", "scripts/packages test",
          f"{SUITES} {PACKAGES} {CLIENT} docs/python.md docs/node.md docs/testing-your-code.md "
          "docs/fenced-databases.md", turn=3),
