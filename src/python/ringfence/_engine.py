@@ -172,6 +172,8 @@ class Process:
     def __init__(self) -> None:
         self.engine = Engine()
         self.exiting = False
+        # The thread that pauses the garbage collector holds it.
+        self.pausing = _thread.RLock()
         self._local = threading.local()
         self._waiting: dict[int, Mailbox] = {}
         # Each has its own thread, so that a slow log handler can't delay the report of a loss.

@@ -12,7 +12,7 @@ from typing import Any
 
 from ._base import BaseHold, errors_since
 from ._engine import process, uses_greenlets, wait
-from ._interruption import is_safe, on_ignored
+from ._interruption import is_safe, on_ignored, without_collector
 from ._native import Block, Interrupted
 from ._threads import blocked_signals, with_mask
 from .errors import LockLostError, SessionLostError
@@ -95,6 +95,7 @@ class Hold(BaseHold, Block):
             if self._is_repeating:
                 self._interrupt_when_safe()
 
+    @without_collector()
     def _is_unwinding(self, thread: int) -> bool:
         handled: Any = sys._current_exceptions().get(thread)
         error = handled[1] if isinstance(handled, tuple) else handled  # Python 3.11 has tuples.
@@ -104,6 +105,7 @@ class Hold(BaseHold, Block):
         while not self._try_interrupt():
             time.sleep(0.001)
 
+    @without_collector()
     def _try_interrupt(self) -> bool:
         """Returns False if the block's thread is at a place where that isn't safe."""
         on_ignored(Interrupted, _repeat_interruptions)

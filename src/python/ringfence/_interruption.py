@@ -5,12 +5,16 @@ that lands in `Queue.put` or in `logging` can leave a mutex locked for ever. So 
 waits until the thread is somewhere else.
 """
 
+import gc
 import linecache
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from types import CodeType, FrameType
+
+from ._engine import process
 
 # All of their code takes locks, runs under locks, or wakes other threads.
 _FRAGILE_MODULES = (
@@ -35,6 +39,20 @@ _GUARDED_WAITS = {
     "Thread.join": "handle.join(",
 }
 _SIGNALS = signal.valid_signals()
+
+
+@contextmanager
+def without_collector() -> Iterator[None]:
+    """Python 3.11 can deadlock if it collects garbage while it lists the threads' frames."""
+    with process().pausing:
+        pauses = sys.version_info < (3, 12) and gc.isenabled()
+        if pauses:
+            gc.disable()
+        try:
+            yield
+        finally:
+            if pauses:
+                gc.enable()
 
 
 def on_ignored(kind: type[BaseException], react: Callable[[], None]) -> None:

@@ -273,3 +273,24 @@ def test_under_gevent_a_signal_ends_a_wait_also_in_a_forked_child(cluster, name,
         assert os.wait()[1] == 0 and client.kv.get(name) == b"child"
     """)
     succeeds(program)
+
+
+def test_a_collection_during_an_interruption_does_not_deadlock(python):
+    program = python("""
+        import gc, ringfence, sys, threading, time
+        def litter(event, _):
+            if event in ("sys._current_frames", "sys._current_exceptions"):
+                gc.collect(0)
+                gc.set_threshold(1000)
+                cycle = [threading.local()]
+                cycle.append(cycle)
+                gc.set_threshold(1)
+        sys.addaudithook(litter)
+        try:
+            with ringfence.Client().lock(name, ttl=1800, max_hold=0.5):
+                while True:
+                    time.sleep(0.2)
+        except ringfence.LockLostError:
+            pass
+    """)
+    succeeds(program)
