@@ -10,19 +10,16 @@
 
 mod claims;
 mod event;
-#[cfg(not(madsim))]
 mod line;
 mod queue;
 mod requests;
 #[cfg(test)]
 mod tests;
-#[cfg(not(madsim))]
 mod writer;
 
 use std::path::PathBuf;
 
 pub(crate) use self::requests::Audit;
-#[cfg(not(madsim))]
 pub use self::writer::AuditError;
 pub use self::{claims::Claims, event::Event, queue::Trail};
 
