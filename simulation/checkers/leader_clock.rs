@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use super::{
     Findings,
+    commit_waits::allowed_stops,
     facts::{Facts, time},
     leases::{MS, ROUNDING, at_fastest, at_slowest},
-    stalls::allowed_stops,
     weather::{common, joined},
 };
 use crate::history::{Condition, History, Machine, Server, Stamp, Time};

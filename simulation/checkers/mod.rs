@@ -9,6 +9,7 @@
 mod agreement;
 mod alarms;
 mod certainty;
+mod commit_waits;
 mod coordination;
 mod deadlines;
 mod durability;

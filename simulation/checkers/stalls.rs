@@ -3,17 +3,14 @@
 //! Leases end by the state's clock, as `deadlines` checks. So this checker compares that clock with
 //! the time in which commits were possible. `leader_clock` checks that it runs at all other times.
 
-use std::ops::Range;
-
 use super::{
     Findings,
+    commit_waits::{STEPS, waits},
     facts::{Facts, time},
     leases::{MS, at_fastest},
 };
-use crate::history::{History, Replication, SAMPLE_INTERVAL, Server, Stamp, Time};
+use crate::history::{Stamp, Time};
 
-/// Beyond the election timeout: two steps of the leader's policy, and a reading of its clock.
-const STEPS: Time = 300 * MS;
 /// The longest round trip, and the time that the leader allows for an entry's bytes.
 const ON_LINK: Time = 500 * MS;
 
@@ -38,29 +35,6 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
     }
-}
-
-/// Returns the runs of samples in which a leader waits for the same commit.
-fn waits(samples: &[Replication]) -> impl Iterator<Item = Range<usize>> {
-    let awaited = |it: &Replication| (it.is_raft_leader && it.last > it.committed).then_some((it.term, it.committed));
-    let mut end = 0;
-    samples.chunk_by(move |one, next| awaited(one) == awaited(next)).filter_map(move |run| {
-        end += run.len();
-        awaited(&run[0]).map(|_| end - run.len()..end)
-    })
-}
-
-/// Returns the periods in which this server may have stopped its clock: from an election timeout
-/// after an entry began to wait, until an election timeout after its commit.
-pub(super) fn allowed_stops(history: &History, server: Server) -> impl Iterator<Item = (Time, Time)> {
-    let samples = history.replication.get(&server).map_or(&[][..], Vec::as_slice);
-    let at = move |place: usize| samples.get(place).map_or(history.end, |sample| sample.at);
-    // Count samples instead of time, because a pause of the server prolongs its recovery.
-    let recovery = (history.election_timeout + STEPS).div_ceil(SAMPLE_INTERVAL) as usize;
-    waits(samples).filter_map(move |wait| {
-        let overdue = at(wait.start.saturating_sub(1)) + history.election_timeout;
-        (overdue <= at(wait.end)).then(|| (overdue, at(wait.end + recovery)))
-    })
 }
 
 #[cfg(test)]

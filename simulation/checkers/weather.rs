@@ -1,7 +1,7 @@
 //! Computes the periods in which faults slowed or stopped the cluster. Checkers extend their time
 //! bounds by these periods.
 
-use super::{facts::Facts, stalls::allowed_stops};
+use super::{commit_waits::allowed_stops, facts::Facts};
 use crate::history::{SECOND, Time};
 
 /// Maximum time between two entries that a working leader writes while sessions exist.

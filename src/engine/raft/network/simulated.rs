@@ -1,8 +1,9 @@
 //! Stands in for `sockets.rs` in the simulation. It has no TLS, and no links, because gRPC's CPU
 //! cost doesn't matter there.
 
-use std::{convert::Infallible, error::Error, io};
+use std::{convert::Infallible, error::Error, io, pin::pin};
 
+use futures::{Stream, StreamExt as _, stream::poll_fn};
 use ringfence_proto::peer::{AppendResponse, peer_client::PeerClient};
 use tonic::{Status, transport::Channel};
 
@@ -48,4 +49,17 @@ pub fn is_tls_mismatch(_error: &(dyn Error + 'static)) -> bool {
 
 pub fn tls_failure(_sources: &[&(dyn Error + 'static)], _explain: fn(&io::Error) -> String) -> Option<String> {
     None
+}
+
+/// Collects messages as they arrive, like a socket's buffer. madsim itself lets a reader wait a
+/// millisecond for each message, however long ago it arrived.
+pub fn buffered<T: Send + 'static>(messages: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> + Send {
+    let (buffer, mut arrived) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        let mut messages = pin!(messages.take_until(buffer.closed()));
+        while let Some(message) = messages.next().await {
+            drop(buffer.send(message));
+        }
+    });
+    poll_fn(move |context| arrived.poll_recv(context))
 }

@@ -133,7 +133,7 @@ impl PeerService {
             Ok(request)
         };
         #[cfg(madsim)]
-        let messages = super::sockets::buffered(messages);
+        let messages = crate::network::sockets::buffered(messages);
         let merger = Merger::default();
         let requests = merger.clone().merge(until_refused(messages, convert, refusal));
         let parts = self.parts.clone();
