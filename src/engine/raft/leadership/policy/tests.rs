@@ -145,6 +145,8 @@ fn only_requests_in_flight_to_a_member_that_gets_large_ones_extend_the_wait() {
         scene.own.sending.insert(2, Sending { largest_bytes, snapshot_bytes: 0 });
         scene.table.rows.get_mut(&2).unwrap().large_lost = large_lost;
         scene.append(&[1]);
+        // Member 3 is no better linked, so the leader has no successor.
+        scene.peer(3).0.links.push(loses_large(2));
         assert_eq!(scene.pass(20)[0], format!("{expected} silent: NoCommits"));
     }
 }
@@ -257,7 +259,11 @@ fn a_leader_hands_over_if_large_messages_cannot_reach_or_leave_it() {
             scene.peer(id as usize).0.links = lost.map(loses_large).collect();
             scene.table.rows.get_mut(&id).unwrap().large_lost = if is_lost(1, id) { 2 } else { 0 };
         }
-        scene.pass(3)
+        scene.pass_while(3, |scene| {
+            if let Some((_, successor)) = scene.decided.hands_over {
+                scene.own.leader = Some(successor);
+            }
+        })
     };
     assert_eq!(moves(3, |_, to| to == 1), ["1.125 to 3: BetterLinked"]);
     assert_eq!(moves(3, |from, _| from == 1), ["2.625 to 3: BetterLinked"]);
