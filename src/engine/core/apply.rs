@@ -6,7 +6,7 @@ use crate::command::{Command, Entry, Request, RequestId};
 use crate::hash;
 use crate::levels::{LEVEL_ETCD, LEVEL_INSTANCE};
 use crate::limits;
-use crate::outcome::{Outcome, Reply};
+use crate::outcome::{EndedBy, Outcome, Reply};
 use crate::refusal::Refusal;
 use crate::sessions::retry::FirstReply;
 use crate::state::State;
@@ -29,6 +29,7 @@ impl State {
 impl Step<'_> {
     /// Runs one request and records its reply.
     fn request(&mut self, request: &Request) {
+        self.part = EndedBy::Request(self.outcome.replies.len());
         let reply = self.state.admit_caller(request).and_then(|()| match request.id {
             None => self.run_unnumbered(request),
             Some(id) => self.run_once(id, request),

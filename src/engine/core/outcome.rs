@@ -56,7 +56,7 @@ pub struct Grant {
 }
 
 /// Details of a claim that has ended. The state no longer holds these details.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Tenure {
     /// The description of the claim's session.
     pub session_owner: Arc<str>,
@@ -64,6 +64,24 @@ pub struct Tenure {
     pub claimed_wall_ms: u64,
     /// The leader's wall clock when the claim was granted; `None` if it was still waiting.
     pub granted_wall_ms: Option<u64>,
+    /// The user who opened the session; empty if anonymous.
+    pub session_user: Arc<str>,
+    /// The session's TTL.
+    pub ttl_ms: u64,
+    /// The part of the entry that ended the claim.
+    pub ended_by: EndedBy,
+}
+
+/// The part of an entry that ended a claim.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EndedBy {
+    /// The claim's session expired.
+    #[default]
+    Expiry,
+    /// An earlier entry closed the session, which had too many keys to end at once.
+    EarlierClose,
+    /// The request at this position.
+    Request(usize),
 }
 
 /// The answer to a request that wasn't refused.

@@ -12,7 +12,7 @@ use crate::claims::keys::split_claim_key;
 use crate::command::{Revision, SessionId, Token};
 use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
-use crate::outcome::{Event, Grant, Outcome, Tenure};
+use crate::outcome::{EndedBy, Event, Grant, Outcome, Tenure};
 use crate::state::State;
 
 /// The context for applying one entry: the state, and the entry's effects so far.
@@ -20,6 +20,8 @@ pub(crate) struct Step<'a> {
     pub state: &'a mut State,
     pub wall_ms: u64,
     pub outcome: Outcome,
+    /// The part of the entry that is being applied.
+    pub part: EndedBy,
     /// The queues in which the set of owners, or an owner's value, changed.
     queues: BTreeSet<Bytes>,
     /// The first sequence number that each attached session used in this entry.
@@ -49,6 +51,7 @@ impl<'a> Step<'a> {
             state,
             wall_ms,
             outcome: Outcome::default(),
+            part: EndedBy::Expiry,
             queues: BTreeSet::new(),
             first_numbers: BTreeMap::new(),
             digest: Digest::default(),
@@ -173,6 +176,9 @@ impl<'a> Step<'a> {
             session_owner: session.map(|session| session.owner.clone()).unwrap_or_default(),
             claimed_wall_ms: queued.claimed_wall_ms,
             granted_wall_ms: owner.then_some(queued.granted_wall_ms),
+            session_user: session.map(|session| session.principal.clone()).unwrap_or_default(),
+            ttl_ms: session.map_or(0, |session| session.ttl_ms),
+            ended_by: self.part,
         });
         if owner {
             self.queues.insert(name.clone());

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use crate::command::{SessionId, SessionKind};
 use crate::levels::LEVEL_LARGE_TREE;
 use crate::limits::{DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
+use crate::outcome::EndedBy;
 use crate::sessions::CLOSED_MS;
 use crate::step::{Step, tag};
 
@@ -20,6 +21,7 @@ impl Step<'_> {
                 break;
             }
             sessions += 1;
+            self.part = if deadline_ms == CLOSED_MS { EndedBy::EarlierClose } else { EndedBy::Expiry };
             #[cfg(madsim)]
             let granted = self.outcome.granted.len();
             keys += self.end_session_or_part(id);

@@ -183,7 +183,7 @@ fn past_hold(hold: &Hold<&[u8]>) -> PastHold {
         from_wall_ms: hold.granted_wall_ms.unwrap_or(hold.claimed_wall_ms),
         to_wall_ms: hold.ended_wall_ms,
         ended: match hold.ending {
-            Ending::Released => "released",
+            Ending::Released | Ending::Deleted => "released",
             Ending::Forced => "forced",
             Ending::Expired => "expired",
             Ending::Closed => "closed",

@@ -20,6 +20,7 @@ use ringfence_core::{
 use ringfence_replica::{Observer, Replica};
 
 use super::{Event, Trail};
+use crate::ended::{self, Ending, Hold};
 
 /// Tracks all claims, and records audit events for the entries that this member appended as leader.
 pub struct Claims {
@@ -75,7 +76,7 @@ impl Tracker {
 
     /// Returns an entry's audit events, sorted by their claims' tokens.
     fn events(&mut self, replica: &Replica, entry: &Entry, outcome: &Outcome) -> Vec<Event> {
-        let Causes { waits, released, withdrawn, closed } = self.causes(replica, entry, outcome);
+        let Effects { waits, closed } = self.effects(replica, entry, outcome);
         let mut events = Vec::new();
         let event = |event, why, of: &Grant, principals: &BTreeMap<SessionId, String>| Event {
             wall_ms: entry.wall_ms,
@@ -97,21 +98,9 @@ impl Tracker {
             let waited = self.waiting.remove(&(claim.token, claim.key.clone()));
             events.push(event(if waited { "lock.granted" } else { "lock.taken" }, None, claim, &self.principals));
         }
-        for claim in &outcome.ended {
-            let place = (claim.token, claim.key.clone());
-            let waited = self.waiting.remove(&place);
-            let why = match released.get(&place) {
-                Some(why) => why,
-                None if closed.contains(&claim.session) => "closed",
-                None if outcome.expired.contains(&claim.session) => "expired",
-                None if withdrawn.contains(&(claim.session, claim.name.clone())) => "released",
-                None => "deleted",
-            };
-            let kind = match why {
-                _ if waited => "lock.withdrawn",
-                "released" => "lock.released",
-                _ => "lock.lost",
-            };
+        for (claim, hold) in outcome.ended.iter().zip(ended::holds(entry, outcome)) {
+            self.waiting.remove(&(claim.token, claim.key.clone()));
+            let (kind, why) = names(&hold);
             events.push(event(kind, Some(why), claim, &self.principals));
         }
         for session in closed.iter().chain(&outcome.expired) {
@@ -124,37 +113,28 @@ impl Tracker {
         events
     }
 
-    fn causes(&mut self, replica: &Replica, entry: &Entry, outcome: &Outcome) -> Causes {
-        let mut causes = Causes::default();
+    fn effects(&mut self, replica: &Replica, entry: &Entry, outcome: &Outcome) -> Effects {
+        let mut effects = Effects::default();
         for (request, reply) in entry.requests.iter().zip(&outcome.replies) {
             match (&request.command, reply) {
                 (Command::OpenSession(opened), Ok(Reply::SessionOpened { id, .. })) if !opened.principal.is_empty() => {
                     self.principals.insert(*id, opened.principal.clone());
                 }
                 (Command::CloseSession { id }, Ok(Reply::SessionClosed { .. })) => {
-                    causes.closed.insert(*id);
+                    effects.closed.insert(*id);
                 }
                 // A retry is answered with the claim from its first attempt, which must not be
                 // recorded again. Only a new claim has a token above the previous revision.
                 (_, Ok(Reply::Claimed(claim))) if !claim.owner && claim.token > self.revision => {
-                    causes.waits.push(grant(&claim.name, &claim.key, claim.session, claim.token));
-                }
-                (Command::Release { .. }, Ok(Reply::Released(claim))) => {
-                    causes.released.insert((claim.token, claim.key.clone()), "released");
-                }
-                (Command::Withdraw(claims) | Command::Requeue(claims), Ok(_)) => {
-                    causes.withdrawn.extend(claims.names.iter().map(|name| (claims.session, name.clone())));
-                }
-                (_, Ok(Reply::Released(claim))) => {
-                    causes.released.insert((claim.token, claim.key.clone()), "forced");
+                    effects.waits.push(grant(&claim.name, &claim.key, claim.session, claim.token));
                 }
                 (Command::Txn(txn), Ok(Reply::Txn(reply))) if txn.joins_queue() => {
-                    self.joined(replica, reply, &mut causes.waits);
+                    self.joined(replica, reply, &mut effects.waits);
                 }
                 _ => {}
             }
         }
-        causes
+        effects
     }
 
     /// Collects the waiting claims that a transaction made.
@@ -173,15 +153,23 @@ impl Tracker {
     }
 }
 
-/// The reasons why an entry created or removed claims.
+/// The waits that an entry's requests began, and the sessions that they closed.
 #[derive(Default)]
-struct Causes {
-    /// The sessions and names of the claims that a member withdrew or requeued.
-    withdrawn: BTreeSet<(SessionId, Bytes)>,
+struct Effects {
     waits: Vec<Grant>,
-    /// The claims that a request released, each with the reason.
-    released: BTreeMap<(Token, Bytes), &'static str>,
     closed: BTreeSet<SessionId>,
+}
+
+/// Returns the `event` and the `why` of an ended claim. Operators' tools read these names.
+fn names(hold: &Hold<&[u8]>) -> (&'static str, &'static str) {
+    let (kind, why) = match hold.ending {
+        Ending::Released => ("lock.released", "released"),
+        Ending::Deleted => ("lock.lost", "deleted"),
+        Ending::Forced => ("lock.lost", "forced"),
+        Ending::Expired => ("lock.lost", "expired"),
+        Ending::Closed => ("lock.lost", "closed"),
+    };
+    (if hold.granted_wall_ms.is_some() { kind } else { "lock.withdrawn" }, why)
 }
 
 fn grant(name: &Bytes, key: &Bytes, session: SessionId, token: Token) -> Grant {

@@ -1,51 +1,13 @@
 //! Packs holds into chunks. A *hold* is the record of a claim that has ended. Each chunk has two
 //! preallocated buffers, so recording a hold doesn't allocate.
 
-use ringfence_core::{SessionId, Token};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::ended::Hold;
 
 const RECORDS: usize = 512;
 /// Maximum bytes of names, owners and reasons in a chunk.
 const TEXT_BYTES: usize = 32 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// A client released the claim, or deleted the claim's key.
-    Released,
-    Forced,
-    Expired,
-    /// A client closed the claim's session.
-    Closed,
-}
-
-/// A claim that has ended. Times come from the leader's wall clock. `T` is the type of the text
-/// fields: either bytes, or offsets into a chunk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hold<T> {
-    pub name: T,
-    /// The description of the claim's session.
-    pub owner: T,
-    /// The user who forced the release or closed the session; empty if anonymous.
-    pub by: T,
-    /// The reason for a forced release; may be empty.
-    pub reason: T,
-    pub session: SessionId,
-    pub token: Token,
-    pub claimed_wall_ms: u64,
-    /// When the claim got the lock; `None` if it never did.
-    pub granted_wall_ms: Option<u64>,
-    pub ended_wall_ms: u64,
-    pub ending: Ending,
-}
-
-impl<T> Hold<T> {
-    pub(super) fn map<U>(&self, mut convert: impl FnMut(&T) -> U) -> Hold<U> {
-        let Self { session, token, claimed_wall_ms, granted_wall_ms, ended_wall_ms, ending, .. } = *self;
-        let (name, owner) = (convert(&self.name), convert(&self.owner));
-        let (by, reason) = (convert(&self.by), convert(&self.reason));
-        Hold { name, owner, by, reason, session, token, claimed_wall_ms, granted_wall_ms, ended_wall_ms, ending }
-    }
-}
 
 /// The start and end offsets of a text in its chunk.
 type Place = (u32, u32);
@@ -62,7 +24,7 @@ impl Chunk {
     /// Adds a hold. If the hold doesn't fit, replaces `self` with a new chunk for it, and returns
     /// the old, full chunk.
     pub fn push(&mut self, hold: &Hold<&[u8]>) -> Option<Self> {
-        let bytes = hold.name.len() + hold.owner.len() + hold.by.len() + hold.reason.len();
+        let bytes = hold.name.len() + hold.owner.len() + hold.user.len() + hold.by.len() + hold.reason.len();
         let is_full = self.records.len() == RECORDS || self.text.len() + bytes > TEXT_BYTES;
         let empty = || Self { records: Vec::with_capacity(RECORDS), text: Vec::with_capacity(TEXT_BYTES) };
         let full = is_full.then(|| std::mem::replace(self, empty()));

@@ -9,17 +9,20 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_core::{Command, Entry, Grant, Outcome, Reply, SessionId, State, Token};
+use ringfence_core::{Entry, Outcome, State};
 use ringfence_replica::Observer;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::chunk::{Chunk, Ending, Hold};
-use crate::proposer::wall_ms;
+use super::chunk::Chunk;
+use crate::{
+    ended::{self, Ending, Hold},
+    proposer::wall_ms,
+};
 
 /// The number of holds kept per lock. Claims that ended while still waiting are counted separately,
 /// with the same limit.
 pub(super) const HOLDS_PER_LOCK: usize = 100;
-/// Maximum number of chunks, for all locks together. A chunk takes 80 KiB. Beyond this number, the
+/// Maximum number of chunks, for all locks together. A chunk takes 92 KiB. Beyond this number, the
 /// oldest chunk is dropped.
 pub(super) const CHUNKS_MAX: usize = 200;
 /// Pruning runs after this many new chunks. It runs this rarely so that it visits each hold only a
@@ -28,8 +31,6 @@ const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
 /// Maximum number of incidents kept of each kind: forced releases and expiries. The kinds are
 /// limited separately, since one dead client can cause thousands of expiries.
 const INCIDENTS_MAX: usize = 1000;
-/// A token value that stands for all claims of a session. No real claim has this token.
-const ALL_CLAIMS: Token = 0;
 
 type Incident = Arc<Hold<Vec<u8>>>;
 
@@ -48,31 +49,14 @@ struct Log {
     since_wall_ms: Option<u64>,
     forced: VecDeque<Incident>,
     expired: VecDeque<Incident>,
-    causes: Causes,
 }
 
 impl Observer for Holds {
     fn decided(&self, _leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
-        if outcome.ended.is_empty() {
-            return;
-        }
-        log.causes.index(entry, outcome);
-        for (claim, tenure) in outcome.ended.iter().zip(&outcome.tenures) {
-            let (ending, by, reason) = log.causes.of(claim, entry);
-            log.push(&Hold {
-                name: &claim.name,
-                owner: tenure.session_owner.as_bytes(),
-                by: by.as_bytes(),
-                reason: reason.as_bytes(),
-                session: claim.session,
-                token: claim.token,
-                claimed_wall_ms: tenure.claimed_wall_ms,
-                granted_wall_ms: tenure.granted_wall_ms,
-                ended_wall_ms: entry.wall_ms,
-                ending,
-            });
+        for hold in ended::holds(entry, outcome) {
+            log.push(&hold);
         }
     }
 
@@ -103,51 +87,6 @@ impl Log {
         for dropped in self.full.drain(..self.full.len().saturating_sub(CHUNKS_MAX)) {
             self.since_wall_ms = self.since_wall_ms.map(|since_ms| since_ms.max(dropped.last_wall_ms()));
         }
-    }
-}
-
-/// A lookup table of the causes that end claims in one log entry. It holds sorted tuples of
-/// session, token, and the request's position in the entry. The position is `None` for an expiry,
-/// which no request causes. The buffer is reused for every entry.
-#[derive(Default)]
-struct Causes(Vec<(SessionId, Token, Option<usize>)>);
-
-impl Causes {
-    fn index(&mut self, entry: &Entry, outcome: &Outcome) {
-        self.0.clear();
-        self.0.extend(outcome.expired.iter().map(|session| (*session, ALL_CLAIMS, None)));
-        for (position, (request, reply)) in entry.requests.iter().zip(&outcome.replies).enumerate() {
-            match (&request.command, reply) {
-                (_, Ok(Reply::Released(claim))) => self.0.push((claim.session, claim.token, Some(position))),
-                (Command::CloseSession { id }, Ok(_)) => self.0.push((*id, ALL_CLAIMS, Some(position))),
-                _ => {}
-            }
-        }
-        self.0.sort_unstable();
-    }
-
-    /// Returns how a claim ended, which user ended it, and the reason that the user gave.
-    fn of<'a>(&self, claim: &Grant, entry: &'a Entry) -> (Ending, &'a str, &'a str) {
-        let causes = |token| {
-            let first = self.0.partition_point(|cause| (cause.0, cause.1) < (claim.session, token));
-            self.0[first..].iter().take_while(move |cause| (cause.0, cause.1) == (claim.session, token))
-        };
-        for (_, _, position) in [claim.token, ALL_CLAIMS].into_iter().flat_map(causes) {
-            let Some(request) = position.map(|position| &entry.requests[position]) else {
-                return (Ending::Expired, "", "");
-            };
-            let by = request.by.as_ref().map_or("", |caller| &caller.principal);
-            // Claims that one transaction made have the same token, so the name must match too.
-            match &request.command {
-                Command::Release { name, .. } if *name == claim.name => break,
-                Command::ForceRelease { name, reason, .. } if *name == claim.name => {
-                    return (Ending::Forced, by, reason);
-                }
-                Command::CloseSession { .. } => return (Ending::Closed, by, ""),
-                _ => {}
-            }
-        }
-        (Ending::Released, "", "")
     }
 }
 

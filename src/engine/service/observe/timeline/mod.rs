@@ -22,12 +22,12 @@ mod store;
 mod tests;
 mod waiters;
 
+pub(crate) use self::{elections::ElectionNames, holds::HoldsSnapshot};
 pub use self::{
-    chunk::{Ending, Hold},
     holds::LockHistory,
     load::Load,
     recorder::{announce_stop, record},
     roster::{MemberChange, MemberEvent, MemberRecord, MemberState, Roster},
     store::History,
 };
-pub(crate) use self::{elections::ElectionNames, holds::HoldsSnapshot};
+pub use crate::ended::{Ending, Hold};

@@ -58,7 +58,7 @@ fn holds_from_before_a_snapshot_end_with_their_times_and_causes() {
 /// Records an ended hold with a long session description, so that chunks fill quickly.
 fn end(holds: &Holds, name: String, token: u64) {
     let ended = vec![Grant { name: name.into(), key: Bytes::new(), session: SessionId(1), token }];
-    let tenure = Tenure { session_owner: Arc::from("x".repeat(4000)), claimed_wall_ms: 1, granted_wall_ms: Some(1) };
+    let tenure = Tenure { session_owner: Arc::from("x".repeat(4000)), granted_wall_ms: Some(1), ..Tenure::default() };
     let outcome = Outcome { ended, tenures: vec![tenure], ..Outcome::default() };
     holds.decided(1, token, &Entry { wall_ms: token, ..Entry::default() }, &outcome);
     if holds.needs_thinning() {

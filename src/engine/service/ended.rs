@@ -1,0 +1,113 @@
+//! The one record of each claim that has ended. The audit trail, the lock history, the page, the
+//! log and the metrics all read it.
+
+use ringfence_core::{Command, EndedBy, Entry, Outcome, Revision, SessionId, Token};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// A client released the claim, or a member withdrew it for its client.
+    Released,
+    /// A client deleted the claim's key, which is how etcd's clients release.
+    Deleted,
+    Forced,
+    Expired,
+    /// A client closed the claim's session.
+    Closed,
+}
+
+/// A claim that has ended. Times come from the leader's wall clock. `T` is the type of the text
+/// fields: either bytes, or offsets into a buffer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold<T> {
+    pub name: T,
+    /// The description of the claim's session.
+    pub owner: T,
+    /// The user who opened the session; empty if anonymous.
+    pub user: T,
+    /// The user whose request ended the claim; empty if the entry names none.
+    pub by: T,
+    /// The reason for a forced release; may be empty.
+    pub reason: T,
+    pub session: SessionId,
+    pub token: Token,
+    pub ttl_ms: u64,
+    pub claimed_wall_ms: u64,
+    /// When the claim got the lock; `None` if it never did.
+    pub granted_wall_ms: Option<u64>,
+    pub ended_wall_ms: u64,
+    /// The newest revision after the entry that ended the claim.
+    pub revision: Revision,
+    pub ending: Ending,
+}
+
+/// Describes the claims that an entry ended, in the order of `outcome.ended`.
+pub(crate) fn holds<'a>(entry: &'a Entry, outcome: &'a Outcome) -> impl Iterator<Item = Hold<&'a [u8]>> {
+    outcome.ended.iter().zip(&outcome.tenures).map(|(claim, tenure)| {
+        let (ending, by, reason) = cause(entry, tenure.ended_by);
+        Hold {
+            name: &claim.name[..],
+            owner: tenure.session_owner.as_bytes(),
+            user: tenure.session_user.as_bytes(),
+            by: by.as_bytes(),
+            reason: reason.as_bytes(),
+            session: claim.session,
+            token: claim.token,
+            ttl_ms: tenure.ttl_ms,
+            claimed_wall_ms: tenure.claimed_wall_ms,
+            granted_wall_ms: tenure.granted_wall_ms,
+            ended_wall_ms: entry.wall_ms,
+            revision: outcome.revision,
+            ending,
+        }
+    })
+}
+
+/// Returns how a claim ended, which user ended it, and the reason that the user gave.
+fn cause(entry: &Entry, ended_by: EndedBy) -> (Ending, &str, &str) {
+    let request = match ended_by {
+        EndedBy::Expiry => return (Ending::Expired, "", ""),
+        EndedBy::EarlierClose => return (Ending::Closed, "", ""),
+        EndedBy::Request(position) => &entry.requests[position],
+    };
+    let by = request.by.as_ref().map_or("", |caller| &caller.principal);
+    match &request.command {
+        Command::ForceRelease { reason, .. } => (Ending::Forced, by, reason),
+        Command::CloseSession { .. } => (Ending::Closed, by, ""),
+        Command::Release { .. } | Command::Withdraw(_) | Command::Requeue(_) => (Ending::Released, by, ""),
+        _ => (Ending::Deleted, by, ""),
+    }
+}
+
+impl<T> Hold<T> {
+    pub(crate) fn map<U>(&self, mut convert: impl FnMut(&T) -> U) -> Hold<U> {
+        Hold {
+            name: convert(&self.name),
+            owner: convert(&self.owner),
+            user: convert(&self.user),
+            by: convert(&self.by),
+            reason: convert(&self.reason),
+            session: self.session,
+            token: self.token,
+            ttl_ms: self.ttl_ms,
+            claimed_wall_ms: self.claimed_wall_ms,
+            granted_wall_ms: self.granted_wall_ms,
+            ended_wall_ms: self.ended_wall_ms,
+            revision: self.revision,
+            ending: self.ending,
+        }
+    }
+}
+
+impl Hold<&[u8]> {
+    /// Whether the entry names another user than the owner. Ordinary releases close sessions and
+    /// delete keys too, so only the user tells them from a loss.
+    pub fn was_ended_by_another(&self) -> bool {
+        !self.by.is_empty() && self.by != self.user
+    }
+
+    /// Whether the claim owned its lock, and its holder didn't give it up.
+    pub fn is_lost(&self) -> bool {
+        let was_taken = matches!(self.ending, Ending::Forced | Ending::Expired) || self.was_ended_by_another();
+        was_taken && self.granted_wall_ms.is_some()
+    }
+}
