@@ -101,7 +101,8 @@ impl Tracker {
         for (claim, hold) in outcome.ended.iter().zip(ended::holds(entry, outcome)) {
             self.waiting.remove(&(claim.token, claim.key.clone()));
             let (kind, why) = names(&hold);
-            events.push(event(kind, Some(why), claim, &self.principals));
+            let by = hold.was_ended_by_another().then(|| String::from_utf8_lossy(hold.by).into_owned());
+            events.push(Event { by, ..event(kind, Some(why), claim, &self.principals) });
         }
         for session in closed.iter().chain(&outcome.expired) {
             self.principals.remove(session);

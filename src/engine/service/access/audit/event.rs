@@ -16,6 +16,8 @@ pub struct Event {
     /// The user that caused the event. Empty for an anonymous caller, and `None` if no caller
     /// caused the event.
     pub principal: Option<String>,
+    /// The user who ended a claim of another user.
+    pub by: Option<String>,
     /// The caller used the machine token.
     pub machine: bool,
     pub trace: Option<Trace>,
@@ -37,7 +39,7 @@ pub struct Event {
 impl Event {
     /// The event's approximate size in bytes.
     pub(super) fn weight(&self) -> usize {
-        let texts = [&self.principal, &self.name, &self.what].into_iter().flatten().map(String::len);
+        let texts = [&self.principal, &self.by, &self.name, &self.what].into_iter().flatten().map(String::len);
         size_of::<Self>() + self.lock.as_ref().map_or(0, Bytes::len) + texts.sum::<usize>()
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Op, OpenSession, Put, PutClaim, SessionId, Which,
+    Caller, Claim, Command, Op, OpenSession, Put, PutClaim, Request, SessionId, Which,
     access::{AccessChange, User},
 };
 use ringfence_replica::Replica;
@@ -96,6 +96,20 @@ fn an_installed_snapshot_restores_waiters_and_their_users() {
     let events = trail.queue().next_now().unwrap().events;
     let recorded: Vec<_> = events.iter().map(|event| (event.event, event.principal.as_deref().unwrap())).collect();
     assert_eq!(recorded, [("lock.lost", "alice"), ("lock.granted", "bob")]);
+}
+
+#[test]
+fn the_user_who_closes_another_users_session_is_named() {
+    let (replica, trail) = (Replica::new(), Trail::default());
+    Claims::follow(trail.clone(), ME, 0, &replica);
+    let commands = [Command::RaiseLevel { level: 2 }, open(1, "bob"), open(2, "alice"), claim(1), claim(2)];
+    replica.apply(1, Some(&entry(7, commands)));
+    let by_alice = |id| Request { by: Some(Caller { principal: "alice".to_owned(), rules: 0 }), ..close(id).into() };
+    replica.apply_of(ME, 2, Some(&entry(7, [by_alice(1), by_alice(2)])));
+    let events = trail.queue().next_now().unwrap().events;
+    let closed = events.iter().filter(|event| event.why == Some("closed"));
+    let users: Vec<_> = closed.map(|event| (event.principal.as_deref(), event.by.as_deref())).collect();
+    assert_eq!(users, [(Some("bob"), Some("alice")), (Some("alice"), None)]);
 }
 
 #[test]
