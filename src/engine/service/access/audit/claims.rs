@@ -20,7 +20,10 @@ use ringfence_core::{
 use ringfence_replica::{Observer, Replica};
 
 use super::{Event, Trail};
-use crate::ended::{self, Ending, Hold};
+use crate::{
+    ended::{self, Ending, Hold},
+    proposer::wall_ms,
+};
 
 /// Tracks all claims, and records audit events for the entries that this member appended as leader.
 pub struct Claims {
@@ -28,6 +31,7 @@ pub struct Claims {
     member: u64,
     /// The index of the last entry whose events were recorded before this process started.
     recorded: u64,
+    started_wall_ms: u64,
     replica: Weak<Replica>,
     tracker: Mutex<Tracker>,
 }
@@ -45,7 +49,14 @@ struct Tracker {
 impl Claims {
     /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(trail: Trail, member: u64, recorded: u64, replica: &Arc<Replica>) {
-        let claims = Self { trail, member, recorded, replica: Arc::downgrade(replica), tracker: Mutex::default() };
+        let claims = Self {
+            trail,
+            member,
+            recorded,
+            started_wall_ms: wall_ms(),
+            replica: Arc::downgrade(replica),
+            tracker: Mutex::default(),
+        };
         replica.observe(Arc::new(claims));
     }
 }
@@ -54,7 +65,10 @@ impl Observer for Claims {
     fn decided(&self, leader: u64, index: u64, entry: &Entry, outcome: &Outcome) {
         let Some(replica) = self.replica.upgrade() else { return };
         let events = self.tracker.lock().events(&replica, entry, outcome);
-        if leader == self.member && index > self.recorded && !events.is_empty() {
+        // After a restore, the stored index may belong to another log. An entry that this process
+        // has stamped is new at any index.
+        let is_new = index > self.recorded || entry.wall_ms >= self.started_wall_ms;
+        if leader == self.member && is_new && !events.is_empty() {
             self.trail.record_entry(index, events);
         }
     }

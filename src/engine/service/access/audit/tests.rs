@@ -85,6 +85,15 @@ fn waits_of_other_protocols_are_recorded_and_old_entries_are_skipped() {
 }
 
 #[test]
+fn the_stored_index_of_another_log_hides_no_new_event() {
+    let (replica, trail) = (Replica::new(), Trail::default());
+    Claims::follow(trail.clone(), ME, 1000, &replica);
+    replica.apply_of(ME, 1, Some(&entry(u64::MAX, [open(1, ""), claim(1)])));
+    let batch = trail.queue().next_now().unwrap();
+    assert_eq!((batch.events[0].event, batch.index), ("lock.taken", Some(1)));
+}
+
+#[test]
 fn an_installed_snapshot_restores_waiters_and_their_users() {
     let source = Replica::new();
     let commands = vec![Command::RaiseLevel { level: 2 }, open(1, "alice"), open(2, "bob"), claim(1), claim(2)];
