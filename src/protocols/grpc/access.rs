@@ -56,7 +56,7 @@ impl access_server::Access for Frontend {
     async fn login(&self, request: Request<v1::AccessLoginRequest>) -> Reply<v1::AccessLoginResponse> {
         let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();
         let life = if life_ms == 0 { TOKEN_LIFE } else { Duration::from_millis(life_ms) };
-        let token = self.service.login(user, password, life).await.map_err(status)?;
+        let token = self.service.login_or_refer(user, password, life).await.map_err(status)?;
         let header = header(&self.service, 0);
         Ok(Response::new(v1::AccessLoginResponse { header, token }))
     }

@@ -173,3 +173,19 @@ async fn listed_members_become_voters_by_themselves_and_added_ones_do_not() {
     let colour = until("member 3 to answer", async || cluster.raw(3).get("config/colour").await).await;
     assert_eq!(colour.as_deref(), Some("green"));
 }
+
+#[tokio::test]
+async fn an_admin_without_a_token_logs_in_at_the_survivor() {
+    let cluster = TestCluster::start(2).await;
+    crate::common::roles_on(&cluster, &[]).await;
+    cluster.settle().await;
+    cluster.kill([2]).await;
+    cluster.until_status(1, "the loss of the majority", |status| status.cut_off).await;
+    let laptop = tempfile::tempdir().unwrap();
+    let cli = Cli::of(&cluster).at_home(laptop.path());
+    let [right, wrong] = ["secret", "wrong"].map(|text| crate::common::write_file(laptop.path(), text, text));
+    // Another member may know a newer password, so the refusal isn't final.
+    cli.fails(69, &["--timeout", "1s", "login", "alice", "--password-file", &wrong]).await;
+    cli.text(&["login", "alice", "--password-file", &right]).await;
+    cli.text(&["backup", "--stale", &laptop.path().join("backup").display().to_string()]).await;
+}

@@ -32,12 +32,19 @@ impl Service {
     /// leader answers. The local state may still have an old password, but the resulting token is
     /// then rejected by every member that has applied the password change.
     pub async fn login_even_without_leader(&self, user: String, password: String, life: Duration) -> Result<String> {
-        /// How long to wait for a leader: longer than an election, but short enough for an
-        /// interactive login.
-        const LEADER_PATIENCE: Duration = Duration::from_secs(2);
-        self.taking_part().await?;
-        let _ = tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await;
+        self.try_to_catch_up().await?;
         self.give_token(user, password, life).await
+    }
+
+    /// Like [`Service::login_even_without_leader`], for clients that can ask another member.
+    /// Without a leader, a wrong password isn't final, because this member may lack a change.
+    pub async fn login_or_refer(&self, user: String, password: String, life: Duration) -> Result<String> {
+        const UNCONFIRMED: &str = "this member has no leader, and by its own data the name or the password is wrong";
+        let is_current = self.try_to_catch_up().await?;
+        match self.give_token(user, password, life).await {
+            Err(ServiceError::Unidentified(_)) if !is_current => Err(ServiceError::Apart(UNCONFIRMED.to_owned())),
+            answer => answer,
+        }
     }
 
     /// Changes a user's password, and returns the rules' new revision. The caller must give the

@@ -148,6 +148,17 @@ impl Service {
         })
     }
 
+    /// Catches up if a leader answers soon, and returns whether it did.
+    ///
+    /// # Errors
+    /// [`ServiceError::Apart`].
+    pub async fn try_to_catch_up(&self) -> Result<bool> {
+        /// Longer than an election, but short enough for a person who waits.
+        const LEADER_PATIENCE: Duration = Duration::from_secs(2);
+        self.taking_part().await?;
+        Ok(matches!(tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await, Ok(Ok(()))))
+    }
+
     /// Answers a query from the locally applied state.
     ///
     /// # Errors
