@@ -161,3 +161,10 @@ async fn a_user_is_told_when_its_token_ends() {
     let nobody = access.who_am_i(v1::AccessWhoAmIRequest {}).await.unwrap().into_inner();
     assert_eq!(nobody.until_wall_ms, None);
 }
+
+#[tokio::test]
+async fn a_password_change_that_cannot_connect_says_so() {
+    let cluster = TestCluster::prepare(TestCluster::steady(1));
+    let file = crate::common::write_file(cluster.directory(), "password", "secret");
+    Cli::of(&cluster).fails(69, &["--timeout", "1s", "user", "password", "alice", "--password-file", &file]).await;
+}

@@ -143,12 +143,17 @@ async fn change_password(
     present: Option<PathBuf>,
 ) -> Result<(), Failure> {
     let access = context.client.access();
-    let me = access.who_am_i().await;
-    let is_admin = me.as_ref().is_ok_and(|me| me.admin || me.machine || !me.enforced);
+    let can_prove = present.is_some() || std::io::stdin().is_terminal();
+    let me = match access.who_am_i().await {
+        // The current password makes up for a token that the cluster refuses.
+        Err(ringfence_client::Error::Refused { .. }) if can_prove => None,
+        answer => Some(answer?),
+    };
+    let is_admin = me.as_ref().is_some_and(|me| me.admin || me.machine || !me.enforced);
     if present.is_none() && is_admin {
         return Ok(access.set_password(name, Some(&read_password(password, name, true)?)).await?);
     }
-    let present = if present.is_none() && !std::io::stdin().is_terminal() {
+    let present = if !can_prove {
         return Err(Failure::usage("only admins can change a password without giving the current one")
             .next("name a file with it: --present-password-file"));
     } else {
@@ -156,7 +161,7 @@ async fn change_password(
     };
     let new = read_password(password, name, true)?;
     access.change_password(name, &present, &new).await?;
-    if me.is_ok_and(|me| me.principal == name) && tokens::find(&context.endpoints.0).is_some() {
+    if me.is_some_and(|me| me.principal == name) && tokens::find(&context.endpoints.0).is_some() {
         let token = access.login(name, &new, Duration::ZERO).await?;
         tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))?;
     }
