@@ -124,6 +124,9 @@ impl Members {
     pub fn admin(&self, right: AdminRight, admin: Admin) -> BoxFuture<'_, Result<AdminDone, AdminError>> {
         Box::pin(async move {
             let done = self.administer(&admin).await;
+            if done.is_ok() {
+                log_change(&admin, right.0.principal().name());
+            }
             right.0.audit().record_admin(right.0.principal(), &admin, &done);
             done
         })
@@ -153,6 +156,16 @@ impl Members {
             }
             let _ = timeout(ADMIN_PAUSE, self.node.leadership_changed(&seen)).await;
         }
+    }
+}
+
+fn log_change(admin: &Admin, user: &str) {
+    match admin {
+        Admin::AddLearner(member) => tracing::info!(member = member.id, user, "an operator added a learner"),
+        Admin::Promote { id, .. } => tracing::info!(member = id, user, "an operator promoted a learner"),
+        Admin::Remove { id, .. } => tracing::info!(member = id, user, "an operator removed a member"),
+        // Both leaders log a hand-over.
+        Admin::TransferLeader { .. } => {}
     }
 }
 
