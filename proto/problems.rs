@@ -115,6 +115,29 @@ pub fn rescue(statuses: &[MemberStatus]) -> Option<String> {
     ))
 }
 
+/// Counts the voters that may still fail before writes stop. `None` if too few work already.
+pub fn spare_voters(statuses: &[MemberStatus]) -> Option<usize> {
+    let majority = voters(statuses).count() / 2 + 1;
+    voters(statuses).filter(|status| works(status)).count().checked_sub(majority)
+}
+
+/// Lists the learners that are ready to vote, if the cluster lacks a voter: an even number of
+/// voters survives no more failures than the odd number below it.
+pub fn learners_to_promote(statuses: &[MemberStatus]) -> Vec<u64> {
+    let is_learner = |status: &&MemberStatus| status.member.as_ref().is_some_and(|member| !member.voter);
+    let ready =
+        statuses.iter().filter(is_learner).filter(|it| works(it) && it.leader != 0 && it.caught_up != Some(false));
+    let ready: Vec<_> = ready.map(id_of).collect();
+    let voters = voters(statuses).count();
+    if voters.is_multiple_of(2) || (voters == 1 && ready.len() > 1) { ready } else { Vec::new() }
+}
+
+/// Whether a member can acknowledge entries.
+fn works(status: &MemberStatus) -> bool {
+    let is_apart = !status.waits_for.is_empty() || status.removed || has_alarm(status, "quarantined");
+    status.reachable && !is_apart && !status.disk_full
+}
+
 fn of_leadership(statuses: &[MemberStatus]) -> Vec<Found> {
     if let Some(removed) = statuses.iter().find(|status| status.removed) {
         return vec![(Some(id_of(removed)), Problem::Removed)];

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use axum::{Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
 use ringfence_consensus::AlarmKind;
 use ringfence_metrics::Text;
-use ringfence_proto::v1::MemberStatus;
+use ringfence_proto::{problems, v1::MemberStatus};
 use ringfence_service::{
     account::{AccountSlot, id_of},
     alarms,
@@ -130,8 +130,23 @@ fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus
     for other in others {
         text.sample("member_reachable", &[("member", &id_of(other).to_string())], u64::from(other.reachable));
     }
+    if leads(status) {
+        write_voters(&mut text, &[others, std::slice::from_ref(status)].concat());
+    }
     ringfence_metrics::write(&mut text);
     text.finish()
+}
+
+fn write_voters(text: &mut Text, statuses: &[MemberStatus]) {
+    let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter)).count();
+    let spare = problems::spare_voters(statuses).unwrap_or(0);
+    for (name, help, count) in [
+        ("voters", "On the leader, the members that vote.", voters),
+        ("learners", "On the leader, the members that don't vote.", statuses.len() - voters),
+        ("voters_spare", "On the leader, how many more voters may fail before writes stop.", spare),
+    ] {
+        text.single(name, "gauge", help, count as u64);
+    }
 }
 
 #[cfg(test)]

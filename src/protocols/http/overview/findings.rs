@@ -99,7 +99,8 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
 
 /// Finds troubles in the members' statuses.
 pub fn troubles(statuses: &[MemberStatus]) -> Vec<Trouble> {
-    problems::find(statuses, wall_ms()).into_iter().map(wording::trouble).collect()
+    let learners = problems::learners_to_promote(statuses).into_iter().map(wording::learner);
+    problems::find(statuses, wall_ms()).into_iter().map(wording::trouble).chain(learners).collect()
 }
 
 #[cfg(test)]
@@ -126,6 +127,20 @@ mod tests {
     #[test]
     fn a_healthy_cluster_has_no_trouble() {
         assert_eq!(found(&[1, 2, 3].map(|id| MemberStatus { leader: 1, ..member(id) })), []);
+    }
+
+    #[test]
+    fn only_working_voters_are_spare_and_a_forgotten_learner_is_named() {
+        let voter = |id| MemberStatus { leader: 1, ..member(id) };
+        let learner = MemberStatus { member: Some(v1::Member { node_id: 4, ..v1::Member::default() }), ..voter(4) };
+        let forgotten = [voter(1), voter(2), learner.clone()];
+        assert_eq!(found(&forgotten), [(Severity::Warning, "Node 4 is a learner, and doesn't vote".to_owned())]);
+        assert_eq!(problems::spare_voters(&forgotten), Some(0));
+        let intended = [voter(1), voter(2), voter(3), learner];
+        assert_eq!((found(&intended), problems::spare_voters(&intended)), (vec![], Some(1)));
+        let empty = |id| MemberStatus { waits_for: "its disk is empty".to_owned(), ..member(id) };
+        assert_eq!(problems::spare_voters(&[voter(1), voter(2), empty(3)]), Some(0));
+        assert_eq!(problems::spare_voters(&[voter(1), empty(2), empty(3)]), None);
     }
 
     #[test]

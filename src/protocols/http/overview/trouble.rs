@@ -49,6 +49,7 @@ pub enum Kind {
     CutOff,
     Link,
     Recovering,
+    Learner,
     Disk,
     Certificate,
     Behind,

@@ -65,6 +65,12 @@ pub fn trouble((node, problem): Found) -> Trouble {
     Trouble::new(node, kind, severity, what, &advice)
 }
 
+/// Describes a learner that should be a voter.
+pub fn learner(id: u64) -> Trouble {
+    let advice = format!("The cluster survives fewer failures than it could. Run `ringfence cluster promote {id}`.");
+    Trouble::new(Some(id), Kind::Learner, Warning, format!("Node {id} is a learner, and doesn't vote"), &advice)
+}
+
 fn advice(problem: &Problem) -> String {
     match problem {
         Problem::Alarm(Alarm { message: advice, .. }) | Problem::MajorityLost(advice) => advice,
@@ -95,7 +101,7 @@ fn advice(problem: &Problem) -> String {
         Problem::SlowLink { .. } => "Keep the election timeouts above that round trip.",
         Problem::Down(_) => {
             "Is its process running, and can members reach its peer port? Its log says why it stopped. If it is gone \
-             for good, remove it (ringfence cluster remove), and add another."
+             for good, remove it with `ringfence cluster remove`, and add another."
         }
         Problem::DiskEmpty => "No leader can send it the data, so it won't take part in this cluster again.",
         Problem::Recovering(_) => "It rejoins by itself as soon as the members that it needs are reachable.",

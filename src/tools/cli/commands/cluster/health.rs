@@ -17,11 +17,11 @@ pub async fn run(context: &Context) -> Done {
         Err(refusal) if !matches!(refusal.code, exit::UNAVAILABLE | exit::UNKNOWN) => return Err(refusal),
         tried => tried.err(),
     };
-    let Report { status, problems } = Report::ask(context, failure.is_none()).await?;
+    let mut report = Report::ask(context, failure.is_none()).await?;
     let trial = failure.iter().map(|failure| format!("the trial write and read failed: {}", failure.message));
-    let problems: Vec<_> = trial.chain(problems).collect();
+    report.problems.splice(..0, trial);
     let serves = failure.is_none();
-    context.output.either(|| object(serves, &status, &problems), || lines(serves, &status, &problems))?;
+    context.output.either(|| object(serves, &report), || lines(serves, &report))?;
     Ok(if serves { exit::DONE } else { exit::UNAVAILABLE })
 }
 
@@ -47,7 +47,7 @@ fn millis(time: Duration) -> f64 {
     time.as_micros() as f64 / 1000.0
 }
 
-fn object(serves: bool, status: &ClusterStatus, problems: &[String]) -> Object {
+fn object(serves: bool, Report { status, problems, spare_voters }: &Report) -> Object {
     let link = |link: &PeerLink| {
         Object::new()
             .field("to", link.to)
@@ -67,10 +67,11 @@ fn object(serves: bool, status: &ClusterStatus, problems: &[String]) -> Object {
         .field("serves", serves)
         .field("leader", status.leader)
         .list("members", status.members.iter().map(member))
-        .field("problems", problems)
+        .field("problems", &problems[..])
+        .field("voters_spare", *spare_voters)
 }
 
-fn lines(serves: bool, status: &ClusterStatus, problems: &[String]) -> String {
+fn lines(serves: bool, Report { status, problems, spare_voters }: &Report) -> String {
     let time = |time| format!("{:.1} ms", millis(time));
     let row = |from: &MemberStatus| {
         let link = |to: &MemberStatus| match from.links.iter().find(|link| link.to == to.member.id) {
@@ -94,5 +95,11 @@ fn lines(serves: bool, status: &ClusterStatus, problems: &[String]) -> String {
     let leader = status.leader.map_or_else(|| "no leader".to_owned(), |id| format!("leader {id}"));
     let problems: Vec<_> = problems.iter().map(|problem| escape(problem.as_bytes())).collect();
     let table = aligned(&header, status.members.iter().map(row));
-    format!("the cluster {verdict}: {leader}\n{table}{}", problems.join("\n")).trim_end().to_owned()
+    let margin = match spare_voters {
+        None => "too few voters work".to_owned(),
+        Some(0) => "no voter may fail: one failure stops all writes".to_owned(),
+        Some(1) => "1 voter may fail".to_owned(),
+        Some(spare) => format!("{spare} voters may fail"),
+    };
+    format!("the cluster {verdict}: {leader}\n{table}{margin}\n{}", problems.join("\n")).trim_end().to_owned()
 }

@@ -19,7 +19,7 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     let grows = matches!(command, ClusterCommand::Add { .. } | ClusterCommand::Promote { .. });
     let members = match command {
         ClusterCommand::Status => {
-            let Report { status, problems } = Report::ask(context, false).await?;
+            let Report { status, problems, .. } = Report::ask(context, false).await?;
             return context.finish(
                 || status_object(&status).field("problems", &problems[..]),
                 || status_lines(&status, &problems),

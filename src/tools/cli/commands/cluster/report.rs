@@ -20,6 +20,8 @@ pub struct Report {
     pub status: ClusterStatus,
     /// Each problem with its remedy, in one line.
     pub problems: Vec<String>,
+    /// How many voters may still fail; `None` if too few work already.
+    pub spare_voters: Option<usize>,
 }
 
 impl Report {
@@ -42,13 +44,15 @@ impl Report {
                 best = view.filter(|view| is_better(&view.0)).unwrap_or(best);
             }
         }
-        Ok(Self { problems: lines(&best.1), status: best.0 })
+        Ok(Self { problems: lines(&best.1), spare_voters: problems::spare_voters(&best.1), status: best.0 })
     }
 }
 
 fn lines(statuses: &[MemberStatus]) -> Vec<String> {
     let line = |(node, problem): Found| node.map_or_else(String::new, |id| format!("node {id}: ")) + &words(problem);
-    problems::find(statuses, UNIX_EPOCH.elapsed().map_or(0, ms)).into_iter().map(line).collect()
+    let learner = |id| format!("node {id}: it is a learner, and doesn't vote. Run `ringfence cluster promote {id}`");
+    let learners = problems::learners_to_promote(statuses).into_iter().map(learner);
+    problems::find(statuses, UNIX_EPOCH.elapsed().map_or(0, ms)).into_iter().map(line).chain(learners).collect()
 }
 
 fn words(problem: Problem) -> String {

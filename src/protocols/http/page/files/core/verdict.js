@@ -46,6 +46,13 @@ export function safety(overview) {
 }
 
 /**
+ * Adds `safety` as a sentence, unless the verdict says the same.
+ * @param {string} text @param {Overview} overview
+ */
+export const withSafety = (text, overview) =>
+  state.lost || verdict(overview) === safety(overview) ? text : `${text} ${safety(overview)}.`;
+
+/**
  * Names the worst problem.
  * @param {Overview} overview
  */
@@ -70,7 +77,7 @@ export const dated = (statement, overview) =>
 export function membersUp(overview, withQuorum = !quorum(overview).complete) {
   const { members, leader } = overview.cluster;
   if (!members.length) return "This member belongs to no cluster yet.";
-  const up = members.filter((member) => member.reachable).length;
+  const up = members.filter((member) => member.reachable && !member.waits_for && !member.removed).length;
   const share = members.length === 1 ? "The only member" : `${up} of ${members.length} members`;
   if (state.lost) return `${share} ${up === 1 ? "was" : "were"} up, and ${leader ? `node ${leader}` : "nobody"} led.`;
   const need = withQuorum && members.length > 1 ? `, and writes need ${quorum(overview).needed}` : "";

@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { clock, figure, number, precise, shown } from "../core/format.js";
 import { lockId } from "../core/place.js";
-import { membersUp, verdict } from "../core/verdict.js";
+import { membersUp, verdict, withSafety } from "../core/verdict.js";
 import { STEPS, chart, length } from "../ui/chart.js";
 import { ring } from "../ui/icons.js";
 import { problemList } from "../ui/problems.js";
@@ -33,7 +33,7 @@ export function view([timeline, { events }], place, overview) {
     columns: lockColumns(overview),
     empty: "Nobody waits for a lock.",
   });
-  return html`${heading(verdict(overview), { logo: ring(nodes), detail: membersUp(overview), tools: rangeTabs(place, "wide-only") })}
+  return html`${heading(verdict(overview), { logo: ring(nodes), detail: withSafety(membersUp(overview), overview), tools: rangeTabs(place, "wide-only") })}
     ${problemList(problems)} ${lastHours(timeline, events, overview)}
     <div class="columns">
       ${section("Locks with a queue", link("#/locks", counts.locks > 1 ? `All ${number(counts.locks)} locks` : "All locks"), queued)}
