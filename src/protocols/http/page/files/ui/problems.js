@@ -16,13 +16,20 @@ function nextStep({ kind, lock, node }) {
   >`;
 }
 
+/**
+ * Sets the parts between backticks as code.
+ * @param {string} text
+ */
+const withCommands = (text) =>
+  text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${shown(part)}</code>` : shown(part)));
+
 /** @param {Problem} problem @param {boolean} withStep */
 const item = (problem, withStep) =>
   html`<li class="row">
     ${sign(problem.severity)}
     <div class="grow">
       <h2>${shown(problem.title)}${problem.lock ? `, the first for ${age(problem.since_wall_ms)}` : ""}</h2>
-      <small>${shown(problem.detail)}</small>
+      <small>${problem.lock ? shown(problem.detail) : withCommands(problem.detail)}</small>
     </div>
     <small>since ${moment(problem.since_wall_ms)}</small>${withStep ? nextStep(problem) : ""}
   </li>`;
