@@ -5,11 +5,12 @@ use std::{env, fs, path::PathBuf};
 
 use prost::Message;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "ringfence/v1/access.proto",
     "ringfence/v1/cluster.proto",
     "ringfence/v1/common.proto",
     "ringfence/v1/election.proto",
+    "ringfence/v1/history.proto",
     "ringfence/v1/kv.proto",
     "ringfence/v1/lock.proto",
     "ringfence/v1/pipeline.proto",
@@ -33,9 +34,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;
-    let api = out.join("ringfence.v1.rs");
-    let code = with_default_body(&fs::read_to_string(&api)?, "hold").ok_or("no server trait has `hold`")?;
-    Ok(fs::write(api, code)?)
+    for (file, method) in [("ringfence.v1.rs", "hold"), ("ringfence.peer.v1.rs", "find_holds")] {
+        let code = with_default_body(&fs::read_to_string(out.join(file))?, method);
+        fs::write(out.join(file), code.ok_or(format!("no server trait has `{method}`"))?)?;
+    }
+    Ok(())
 }
 
 /// Makes a method of a server trait optional, so that earlier implementations still compile.

@@ -62,6 +62,14 @@ pub static APPLIED: Recent = Recent::new();
 pub static LOCK_WAIT: Histogram = Histogram::new(&Bounds::LOCK);
 /// Time from a claim's grant until its release.
 pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
+/// Holds that were lost while this member led, by the causes in [`LOSS_CAUSES`].
+pub static LOCKS_LOST: [Counter; LOSS_CAUSES.len()] = [const { Counter::new() }; LOSS_CAUSES.len()];
+/// The labels of [`LOCKS_LOST`].
+pub const LOSS_CAUSES: [&str; 3] = ["expired", "forced", "session_closed"];
+/// The cluster's outages that have ended since this member started.
+pub static OUTAGES: Counter = Counter::new();
+/// Their total length.
+pub static OUTAGE_MS: Counter = Counter::new();
 
 /// Spans that a collector accepted.
 pub static SPANS_SENT: Counter = Counter::new();
@@ -107,6 +115,17 @@ pub fn write(text: &mut Text) {
         text.family(name, "histogram", help);
         text.histogram(name, &[], histogram);
     }
+    text.family("locks_lost_total", "counter", "Holds of locks and elections that were lost while this member led.");
+    for (cause, count) in LOSS_CAUSES.into_iter().zip(&LOCKS_LOST) {
+        text.sample("locks_lost_total", &[("cause", cause)], count.get());
+    }
+    text.single(
+        "outages_total",
+        "counter",
+        "Times of 2 s or more in which the cluster committed nothing.",
+        OUTAGES.get(),
+    );
+    text.single("outage_seconds_total", "counter", "The length of those outages.", OUTAGE_MS.get() as f64 / 1000.0);
     certificates::write(text);
     let help = "Connections that were closed at once, because too many were open.";
     text.single("connections_refused_total", "counter", help, CONNECTIONS_REFUSED.get());

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use async_trait::async_trait;
 use ringfence_core::{Entry, Refusal, Reply, Request};
 use ringfence_proto::{
-    peer::{Motive, Report},
+    peer::{HoldSearch, LockRecords, Motive, Report},
     v1,
 };
 
@@ -145,6 +145,12 @@ pub trait Membership: Consensus {
     /// # Errors
     /// See [`ForwardError`].
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError>;
+
+    /// Searches another member's lock history; see [`crate::Forwards::find_holds`]. Cancel safe.
+    ///
+    /// # Errors
+    /// See [`ForwardError`].
+    async fn find_holds(&self, to: u64, search: HoldSearch, deadline: Duration) -> Result<LockRecords, ForwardError>;
 
     /// Returns the id of the last leader that this member heard from, other than itself, and how
     /// long ago that was.

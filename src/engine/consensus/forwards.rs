@@ -1,7 +1,10 @@
 //! The requests that a member serves for other members, besides raft's own messages.
 
 use ringfence_core::{Refusal, Reply, Request};
-use ringfence_proto::{peer::Report, v1};
+use ringfence_proto::{
+    peer::{HoldSearch, LockRecords, Report},
+    v1,
+};
 
 use crate::{ProposeError, ReadIndexError, Ticket};
 
@@ -37,6 +40,11 @@ pub trait Forwards: Send + Sync + 'static {
     /// statistics.
     fn exchange(&self, _from: u64, _report: Report) -> Report {
         Report::default()
+    }
+
+    /// Searches this member's lock history.
+    async fn find_holds(&self, _search: HoldSearch) -> LockRecords {
+        LockRecords::default()
     }
 
     /// Notifies the service that the leader of `term` has begun to transfer its leadership.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
 use ringfence_core::{Refusal, Reply, Request};
-use ringfence_proto::{peer::Report, v1};
+use ringfence_proto::{
+    peer::{HoldSearch, LockRecords, Report},
+    v1,
+};
 
 use crate::{
     cluster::status::AccountSlot,
@@ -62,6 +65,11 @@ impl Forwards for Forwarded {
 
     fn exchange(&self, from: u64, report: Report) -> Report {
         self.history.exchange(from, &report)
+    }
+
+    async fn find_holds(&self, search: HoldSearch) -> LockRecords {
+        let history = self.history.clone();
+        ringfence_replica::blocking(move || history.find(&search)).await.unwrap_or_default()
     }
 
     fn handover_began(&self, term: u64) {

@@ -10,7 +10,7 @@
 //!
 //! | Room | Job |
 //! |---|---|
-//! | `observe` | Shows operators the cluster's timeline, load and longest waits |
+//! | `observe` | Shows operators the cluster's timeline, lost locks, load and longest waits |
 //! | `cluster` | Reports members' statuses and readiness, and raises the feature level |
 //! | [`streams`] | Serves long-lived calls: watches, observers and claims held by a connection |
 //! | `locks` | Claims a name, and waits for the grant |
@@ -64,6 +64,7 @@ pub use calls::write_path::InOrder;
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
+pub use observe::{description::Described, lock_history};
 pub use proposer::Interest;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Cluster {
     service: Service,
-    members: Members,
+    pub(crate) members: Members,
     backups: Backups,
 }
 

@@ -28,6 +28,8 @@ mod hold;
 pub mod kv;
 mod limits;
 pub mod lock;
+#[cfg(not(madsim))]
+mod lock_history;
 mod nodes;
 pub mod pipeline;
 #[cfg(test)]

@@ -90,7 +90,7 @@ fn is_unary(path: &str) -> bool {
 fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Frontend) -> axum::Router {
     let (service, callers) = (callers.anonymous().clone(), callers.clone());
     let temporary = settings.data_dir().is_none_or(|path| crate::config::dev_data::is_temporary(path));
-    let http = ringfence_http::Frontend::new(service.clone(), members.clone(), temporary);
+    let http = ringfence_http::Frontend::new(service.clone(), members.clone(), settings.cluster.clone(), temporary);
     let routes = http.routes().merge(ringfence_etcd::gateway::routes(etcd));
     let routes = routes.fallback(ringfence_http::problem::no_such_path);
     let identified =

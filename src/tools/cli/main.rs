@@ -19,6 +19,7 @@ mod cluster_status;
 mod commands;
 mod context;
 mod holding;
+mod moment;
 mod options;
 mod output;
 mod owner;

@@ -48,6 +48,8 @@ export async function anOperatorReleasesALockByKeyboard({ base, session, acquire
   await focused("Released. ledger-close holds it now");
   assert.ok((await next).token > token);
   await sees(`“it's ${ODD}”`, row("by force"));
+  await sees(/\d\d:\d\d:\d\d to \d\d:\d\d:\d\d/, row("lost by force"));
+  await sees(new RegExp(`^${token}$`), row("lost by force"));
   await audit("lock");
   await visit(`${base}/#/events`);
   await sees("released billing/invoices by force");

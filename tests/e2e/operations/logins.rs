@@ -13,7 +13,9 @@ use ringfence_etcd::proto::{
     v3lockpb::{LockRequest, lock_client::LockClient},
 };
 use ringfence_harness::{
-    TestCluster, http,
+    TestCluster,
+    cli::Cli,
+    http,
     raw::{Raw, describe, put, refusal, try_acquire},
 };
 use ringfence_proto::v1::{self, access_client::AccessClient};

@@ -11,6 +11,7 @@ mod checks;
 mod deployments;
 mod directories;
 mod logins;
+mod lost_locks;
 mod monitoring;
 mod released;
 mod rescue;

@@ -127,6 +127,12 @@ impl Forwarder<'_> {
         self.within(client.exchange(request)).await
     }
 
+    pub async fn find_holds(&self, search: pb::HoldSearch) -> Result<pb::LockRecords, ForwardError> {
+        let request = pb::FindHoldsRequest { sender: self.sender(), search: Some(search) };
+        let mut client = self.client()?;
+        self.within(client.find_holds(request)).await
+    }
+
     /// Sends the records of disks, and returns the member's once it has stored them. A member of an
     /// earlier version counts as having answered, so that it blocks no readmission.
     pub async fn share_disks(&self, disks: Vec<DiskRecord>) -> Option<Vec<DiskRecord>> {

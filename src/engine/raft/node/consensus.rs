@@ -14,7 +14,7 @@ use ringfence_consensus::{
 };
 use ringfence_core::{Entry, Refusal, Reply, Request};
 use ringfence_proto::{
-    peer::{Motive, Report},
+    peer::{HoldSearch, LockRecords, Motive, Report},
     v1,
 };
 
@@ -234,6 +234,11 @@ impl Membership for Node {
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {
         let address = self.address(to)?;
         self.forwarder(to, &address, deadline).exchange(report).await
+    }
+
+    async fn find_holds(&self, to: u64, search: HoldSearch, deadline: Duration) -> Result<LockRecords, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).find_holds(search).await
     }
 
     fn leader_heard(&self) -> Option<(u64, Duration)> {

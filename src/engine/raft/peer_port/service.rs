@@ -361,6 +361,12 @@ impl pb::peer_server::Peer for PeerService {
         Ok(Response::new(self.forwards.exchange(from, report.unwrap_or_default())))
     }
 
+    async fn find_holds(&self, request: Request<pb::FindHoldsRequest>) -> Result<Response<pb::LockRecords>, Status> {
+        let pb::FindHoldsRequest { sender, search } = request.into_inner();
+        self.parts.admission.check(sender.as_ref())?;
+        Ok(Response::new(self.forwards.find_holds(search.unwrap_or_default()).await))
+    }
+
     async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {
         let pb::CompareRequest { sender, index } = request.into_inner();
         let sender = self.parts.admission.check_names(sender.as_ref())?;

@@ -2,9 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream::FuturesOrdered,
+};
 use ringfence_consensus::{Admin, AdminDone, AdminError, Leadership, Member, Membership};
-use ringfence_proto::v1;
+use ringfence_proto::{
+    peer::{HoldSearch, LockRecords},
+    v1,
+};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -24,6 +31,9 @@ const ADMIN_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts, unless the leader changes sooner.
 const ADMIN_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a search waits for a member that hasn't answered lately, so that the page stays quick.
+const SILENT_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Proof that a caller may administer the cluster. [`Members::right`] returns it.
 pub struct AdminRight(Service);
@@ -108,6 +118,19 @@ impl Members {
             status_of(other, answer.map_err(|error| error.to_string()))
         };
         Box::pin(others.map(ask).collect::<FuturesOrdered<_>>().collect())
+    }
+
+    /// Searches the other members' lock histories. A member that doesn't answer has `None`.
+    pub(crate) async fn find_holds(&self, search: &HoldSearch) -> Vec<(u64, Option<LockRecords>)> {
+        let own = self.node.status().id;
+        let peers = &self.node.peers();
+        let ask = |id| async move {
+            let is_silent = peers.get(&id).is_some_and(Result::is_err);
+            let patience = if is_silent { SILENT_PATIENCE } else { STATUS_TIMEOUT };
+            (id, self.node.find_holds(id, search.clone(), patience).await.ok())
+        };
+        let others: Vec<_> = self.all().iter().map(|member| member.id).filter(|id| *id != own).collect();
+        join_all(others.into_iter().map(ask)).await
     }
 
     /// Checks that the service's caller may change the membership.

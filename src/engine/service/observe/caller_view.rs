@@ -13,9 +13,10 @@ use ringfence_core::{
     inspect::{ClaimRef, QueueRef, SessionRef},
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
 };
+use ringfence_proto::v1::Period;
 
 pub use super::keyset::KeySet;
-use super::timeline::{ElectionNames, History, Hold, HoldsSnapshot, Load, LockHistory, Roster};
+use super::timeline::{ElectionNames, History, HoldsSnapshot, Load, LockHistory, Roster};
 use crate::{
     ServiceError,
     access::authorization::{self, Need, Principal, everything},
@@ -31,7 +32,7 @@ pub struct Permissions {
     pub write: KeySet,
     pub lock: KeySet,
     /// The lock names whose owners and waiters the caller may see.
-    see: KeySet,
+    pub(super) see: KeySet,
     user: String,
 }
 
@@ -80,6 +81,11 @@ impl Service {
 
     pub fn roster(&self) -> Roster {
         self.member().history.roster.lock().clone()
+    }
+
+    /// Lists the cluster's outages that ended at this time or later, oldest first.
+    pub fn outages(&self, since_wall_ms: u64) -> Vec<Period> {
+        self.member().history.outages.lock().since(since_wall_ms).collect()
     }
 
     /// Marks a name as an election, so that operators see it listed as one. Does nothing unless the
@@ -164,12 +170,6 @@ impl Visible {
 
     pub fn history_of(&self, name: &[u8]) -> LockHistory<'_> {
         if self.may.see.contains(name) { self.holds.of(name) } else { LockHistory::default() }
-    }
-
-    /// Iterates over the recent forced releases, and then over the recent lock holds that expired.
-    /// Each group is ordered oldest first.
-    pub fn incidents(&self) -> impl Iterator<Item = &Hold<Vec<u8>>> {
-        self.holds.incidents.iter().map(|hold| &**hold).filter(|hold| self.may.see.contains(&hold.name))
     }
 
     /// Visits the keys in a span in order, claims included.

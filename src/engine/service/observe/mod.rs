@@ -1,7 +1,10 @@
 //! Shows operators how the cluster is used.
 
 pub mod caller_view;
+pub(crate) mod description;
 pub mod hold_times;
 pub(crate) mod keyset;
+pub mod lock_history;
 pub mod longest_waits;
+mod losses;
 pub mod timeline;

@@ -12,11 +12,12 @@ use tower::{Service, service_fn};
 
 /// The services that reflection lists. The descriptors also contain services that this port doesn't
 /// serve.
-pub const SERVICES: [&str; 9] = [
+pub const SERVICES: [&str; 10] = [
     "ringfence.v1.Access",
     "ringfence.v1.Kv",
     "ringfence.v1.Session",
     "ringfence.v1.Lock",
+    "ringfence.v1.LockHistory",
     "ringfence.v1.Election",
     "ringfence.v1.Watch",
     "ringfence.v1.Pipeline",

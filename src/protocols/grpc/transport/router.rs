@@ -4,7 +4,9 @@
 use ringfence_listen::attended::Attended;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 #[cfg(not(madsim))]
-use ringfence_proto::v1::{access_server::AccessServer, pipeline_server::PipelineServer};
+use ringfence_proto::v1::{
+    access_server::AccessServer, lock_history_server::LockHistoryServer, pipeline_server::PipelineServer,
+};
 use ringfence_proto::v1::{
     cluster_server::ClusterServer, election_server::ElectionServer, kv_server::KvServer, lock_server::LockServer,
     session_server::SessionServer, watch_server::WatchServer,
@@ -19,7 +21,7 @@ use tonic::transport::{Server, server::Router as Routes};
 use super::per_caller::PerCaller;
 use crate::{cluster::Cluster, frontend::Frontend};
 #[cfg(not(madsim))]
-use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
+use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, lock_history::LockHistory, pipeline::Pipeline};
 
 /// An empty router for a real port.
 #[cfg(not(madsim))]
@@ -37,12 +39,20 @@ fn begin() -> Server {
 /// bytes, so a pipeline would save nothing there.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
+    let members = cluster.members.clone();
+    let history = move |Frontend { service }| {
+        LockHistoryServer::new(LockHistory { service, members: members.clone() })
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+    };
     let pipeline = move |Frontend { service }| {
         let cluster = cluster.clone().asked(service.clone());
         PipelineServer::new(Pipeline::new(&service, cluster)).max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
     };
     let access = |caller: Frontend| AccessServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    routes.add_service(served(service, pipeline)).add_service(served(service, access))
+    routes
+        .add_service(served(service, pipeline))
+        .add_service(served(service, access))
+        .add_service(served(service, history))
 }
 
 /// Returns a router with the services that run both on a real port and in simulation.

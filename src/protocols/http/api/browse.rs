@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use axum::http::Method;
+use ringfence_proto::v1::LockHistoryRequest;
+use ringfence_service::lock_history;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -25,6 +27,10 @@ use crate::browse::{
 
 const LAST_DEFAULT: Duration = Duration::from_secs(6 * 3600);
 const EACH_DEFAULT: u64 = 5;
+/// A lock's page shows its last 100 holds, and as many earlier losses.
+const HOLDS_MAX: u32 = 200;
+/// The events include this many lost holds. `ringfence lock history` lists the earlier ones.
+const LOSSES_MAX: usize = 2000;
 
 const QUERY: Param = Param::new("q", "Text to find anywhere, in any case.", Kind::ShortText(256));
 const HOST: Param = Param::new("host", "Only results for clients on this host.", Kind::Text);
@@ -64,7 +70,7 @@ pub const ROUTES: &[Route] = &[
         .about("The load, the members' states and the changes of leader.")
         .params(&[&LAST]),
     Route::new(Method::GET, "/v1/events", Gives::json::<RecentEvents>(), |ask| Box::pin(events(ask)))
-        .about("Changes of members and leaders, forced releases and expired holds.")
+        .about("Changes of members and leaders, outages and lost holds.")
         .params(&[&OFFSET, &LIMIT]),
 ];
 
@@ -106,7 +112,10 @@ async fn find_locks(ask: Ask) -> Answer {
 
 async fn show_lock(ask: Ask) -> Answer {
     let (name, limit) = (ask.params.text(&NAME).unwrap_or_default(), ask.limit());
-    ask.found(&ask.service.browse(move |visible| LockDetails::find(visible, &name, limit)).await??)
+    let wanted = LockHistoryRequest { name: name.clone(), limit: HOLDS_MAX, ..LockHistoryRequest::default() };
+    let details = ask.service.browse(move |visible| LockDetails::find(visible, &name, limit)).await??;
+    // The history is read second, so that it has every hold that the queue no longer shows.
+    ask.found(&details.with_history(&lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?))
 }
 
 async fn find_sessions(ask: Ask) -> Answer {
@@ -139,10 +148,13 @@ async fn find_all(ask: Ask) -> Answer {
 
 async fn timeline(ask: Ask) -> Answer {
     let (service, last) = (ask.service.clone(), ask.params.time(&LAST).unwrap_or(LAST_DEFAULT));
-    ask.found(&ask.service.browse(move |visible| Timeline::of(visible, &service.roster(), last)).await?)
+    ask.found(&ask.service.browse(move |visible| Timeline::of(visible, &service, last)).await?)
 }
 
 async fn events(ask: Ask) -> Answer {
     let (service, Search { offset, limit, .. }) = (ask.service.clone(), search(&ask));
-    ask.found(&ask.service.browse(move |visible| RecentEvents::of(visible, &service.roster(), offset, limit)).await?)
+    let wanted =
+        LockHistoryRequest { limit: LOSSES_MAX.min(offset + limit + 1) as u32, ..LockHistoryRequest::default() };
+    let losses = lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?;
+    ask.found(&ask.service.browse(move |_| RecentEvents::of(&losses, &service.roster(), offset, limit)).await?)
 }

@@ -51,8 +51,8 @@ static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| openapi::description(all(
 impl Frontend {
     /// Creates the HTTP API. Call this function inside the Tokio runtime. `temporary` means that
     /// this member's data is lost when its process ends.
-    pub fn new(service: Service, members: Members, temporary: bool) -> Self {
-        let overview = Overview::begin(&service, &members, temporary);
+    pub fn new(service: Service, members: Members, cluster_name: String, temporary: bool) -> Self {
+        let overview = Overview::begin(&service, &members, cluster_name, temporary);
         Self { service, members, overview, description: &DESCRIPTION }
     }
 

@@ -2,15 +2,18 @@
 
 use std::cmp::Reverse;
 
-use ringfence_proto::peer::{Takeover, TakeoverReason};
+use ringfence_proto::{
+    peer::{Takeover, TakeoverReason},
+    v1::{LockHistoryResponse, Period, RecordedHold},
+};
 use ringfence_service::{
-    history::{Ending, Hold, MemberChange, MemberEvent, Roster},
-    visible::Visible,
+    history::{MemberChange, MemberEvent, Roster},
+    lock_history::cause,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{client::Client, lock::unless_empty};
+use super::lock::unless_empty;
 use crate::shapes::Name;
 
 /// One page of events, newest first.
@@ -26,7 +29,8 @@ struct RecentEvent {
     wall_ms: u64,
     /// The kind of event. For members: `leader`, `member_down`, `member_stopped`, `member_up`,
     /// `member_restarted`, `member_added` or `member_removed`. For locks: `forced`, `removed` (a
-    /// waiter was removed by force) or `expired`.
+    /// waiter was removed by force), `expired`, `closed` (by another user) or `interrupted`
+    /// (released after a long outage). For the cluster: `outage`.
     kind: &'static str,
     /// The event in words.
     text: String,
@@ -35,20 +39,23 @@ struct RecentEvent {
     reason: Option<String>,
     node: Option<u64>,
     lock: Option<Name>,
+    token: Option<u64>,
 }
 
 enum Source<'a> {
     Member(&'a MemberEvent),
     Leader(&'a Takeover),
-    Lock(&'a Hold<Vec<u8>>),
+    Lock(&'a RecordedHold),
+    Outage(&'a Period),
 }
 
 impl RecentEvents {
-    pub fn of(visible: &Visible, roster: &Roster, offset: usize, limit: usize) -> Self {
+    pub fn of(losses: &LockHistoryResponse, roster: &Roster, offset: usize, limit: usize) -> Self {
         let members = roster.events.iter().map(|event| (event.wall_ms, Source::Member(event)));
         let leaders = roster.takeovers.values().map(|takeover| (takeover.wall_ms, Source::Leader(takeover)));
-        let locks = visible.incidents().map(|hold| (hold.ended_wall_ms, Source::Lock(hold)));
-        let mut all: Vec<_> = members.chain(leaders).chain(locks).collect();
+        let locks = losses.holds.iter().rev().map(|hold| (hold.ended_wall_ms, Source::Lock(hold)));
+        let outages = losses.outages.iter().map(|outage| (outage.from_wall_ms, Source::Outage(outage)));
+        let mut all: Vec<_> = members.chain(leaders).chain(outages).chain(locks).collect();
         // Reverse before the stable sort, so that events of the same millisecond also come newest
         // first.
         all.reverse();
@@ -57,6 +64,7 @@ impl RecentEvents {
             Source::Member(event) => of_member(event),
             Source::Leader(takeover) => of_leader(takeover),
             Source::Lock(hold) => of_lock(hold),
+            Source::Outage(outage) => of_outage(outage),
         });
         Self { events: events.collect(), more: all.len() > offset.saturating_add(limit) }
     }
@@ -94,15 +102,39 @@ fn of_leader(takeover: &Takeover) -> RecentEvent {
     RecentEvent { wall_ms, kind: "leader", text, node: Some(leader), ..RecentEvent::default() }
 }
 
-fn of_lock(hold: &Hold<Vec<u8>>) -> RecentEvent {
-    let (name, by) = (String::from_utf8_lossy(&hold.name), unless_empty(&hold.by));
-    let client = Client::new(hold.session, &String::from_utf8_lossy(&hold.owner));
+fn length_s(outage: &Period) -> u64 {
+    outage.to_wall_ms.saturating_sub(outage.from_wall_ms) / 1000
+}
+
+fn of_outage(outage: &Period) -> RecentEvent {
+    let text = format!("Outage: the cluster committed nothing for {} s", length_s(outage));
+    RecentEvent { wall_ms: outage.from_wall_ms, kind: "outage", text, ..RecentEvent::default() }
+}
+
+fn of_lock(hold: &RecordedHold) -> RecentEvent {
+    let name = String::from_utf8_lossy(&hold.name);
+    let client = &hold.holder;
+    let is_waiter = hold.granted_wall_ms == 0;
+    let by = unless_empty(&hold.by).filter(|_| hold.lost || is_waiter);
     let actor = by.as_deref().unwrap_or("An operator");
-    let (kind, text) = match (hold.ending, hold.granted_wall_ms) {
-        (Ending::Expired, _) => ("expired", format!("{client} lost {name}: its lease ran out")),
-        (_, Some(_)) => ("forced", format!("{actor} released {name} by force")),
-        (_, None) => ("removed", format!("{actor} removed {client} from the queue of {name}")),
+    let (kind, text) = match hold.ended.as_str() {
+        _ if is_waiter => ("removed", format!("{actor} removed {client} from the queue of {name}")),
+        "expired" => ("expired", format!("{client} lost {name}: {}", cause(hold))),
+        _ if !hold.lost => {
+            let seconds = hold.outage.as_ref().map_or(0, length_s);
+            ("interrupted", format!("{client} may have lost {name} in an outage of {seconds} s"))
+        }
+        "closed" => ("closed", format!("{actor} closed the session of {client}, which lost {name}")),
+        _ => ("forced", format!("{actor} released {name} by force")),
     };
-    let (reason, lock) = (unless_empty(&hold.reason), Some(hold.name[..].into()));
-    RecentEvent { wall_ms: hold.ended_wall_ms, kind, text, by, reason, node: None, lock }
+    RecentEvent {
+        wall_ms: hold.ended_wall_ms,
+        kind,
+        text,
+        by,
+        reason: unless_empty(&hold.reason),
+        node: None,
+        lock: Some(hold.name[..].into()),
+        token: Some(hold.token),
+    }
 }

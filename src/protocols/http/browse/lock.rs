@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringfence_core::{ClaimView, Mode, SessionId, query::QueueAnswer};
+use ringfence_proto::v1::{LockHistoryResponse, RecordedHold};
 use ringfence_service::{
     ServiceError,
-    history::{Ending, Hold},
+    history::Hold,
     visible::{Bond, Visible},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{client::Client, search::preview};
+use super::{client::Client, search::preview, timeline::Outage};
 use crate::shapes::{Name, mode_name};
 
 /// How many bytes of a claim's value are shown and searched.
@@ -105,8 +106,10 @@ pub struct LockDetails {
     usual_hold_ms: Option<u64>,
     /// The time from which `history` is complete. Holds that ended earlier may be missing.
     history_since_wall_ms: u64,
-    /// The last 100 holds that have ended, newest first.
+    /// The last 100 holds that have ended, and then earlier ones that were lost. Newest first.
     history: Vec<PastHold>,
+    /// The cluster's outages, oldest first.
+    outages: Vec<Outage>,
     /// The last 100 waits that ended without the lock, newest first.
     gave_up: Vec<PastWait>,
 }
@@ -136,8 +139,12 @@ struct PastHold {
     from_wall_ms: u64,
     to_wall_ms: u64,
     /// How the hold ended: `released`, `forced`, `expired`, or `closed` (its session was closed).
-    ended: &'static str,
-    /// The user who forced the release or closed the session.
+    ended: String,
+    /// Whether the holder lost the lock, instead of giving it up.
+    lost: bool,
+    /// The end in words.
+    explanation: String,
+    /// The user who ended the hold, unless the holder released it.
     by: Option<String>,
     reason: Option<String>,
 }
@@ -163,9 +170,21 @@ impl LockDetails {
             waiters: queue.waiters.iter().map(ClaimRow::from).collect(),
             usual_hold_ms: past.usual_hold_ms(),
             history_since_wall_ms: past.since_wall_ms,
-            history: past.holds.iter().map(past_hold).collect(),
+            history: Vec::new(),
+            outages: Vec::new(),
             gave_up: past.gave_up.iter().map(wait).collect(),
         })
+    }
+
+    /// Adds the holds that have ended, except those that the queue still showed.
+    pub fn with_history(self, ended: &LockHistoryResponse) -> Self {
+        let is_past = |hold: &&RecordedHold| self.holders.iter().all(|holder| holder.claim.token != hold.token);
+        Self {
+            history_since_wall_ms: ended.all_since_wall_ms,
+            history: ended.holds.iter().filter(is_past).map(past_hold).collect(),
+            outages: ended.outages.iter().map(Outage::from).collect(),
+            ..self
+        }
     }
 }
 
@@ -175,24 +194,22 @@ fn lease(visible: &Visible, id: SessionId) -> Option<Lease> {
     Some(Lease { ttl_ms: session.ttl_ms, renewed_ms_ago: visible.renewed_ms_ago(session), locks })
 }
 
-fn past_hold(hold: &Hold<&[u8]>) -> PastHold {
+fn past_hold(hold: &RecordedHold) -> PastHold {
+    let is_release = matches!(hold.ended.as_str(), "released" | "deleted");
     PastHold {
-        client: Client::new(hold.session, &String::from_utf8_lossy(hold.owner)),
+        client: Client::new(SessionId(hold.session_id), &hold.session_owner),
         token: hold.token,
         claimed_wall_ms: hold.claimed_wall_ms,
-        from_wall_ms: hold.granted_wall_ms.unwrap_or(hold.claimed_wall_ms),
+        from_wall_ms: hold.granted_wall_ms,
         to_wall_ms: hold.ended_wall_ms,
-        ended: match hold.ending {
-            Ending::Released | Ending::Deleted => "released",
-            Ending::Forced => "forced",
-            Ending::Expired => "expired",
-            Ending::Closed => "closed",
-        },
-        by: unless_empty(hold.by),
-        reason: unless_empty(hold.reason),
+        ended: if is_release { "released" } else { &hold.ended }.to_owned(),
+        lost: hold.lost,
+        explanation: hold.explanation.clone(),
+        by: unless_empty(&hold.by).filter(|_| hold.lost || !is_release),
+        reason: unless_empty(&hold.reason),
     }
 }
 
-pub fn unless_empty(text: &[u8]) -> Option<String> {
-    (!text.is_empty()).then(|| String::from_utf8_lossy(text).into_owned())
+pub fn unless_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
 }

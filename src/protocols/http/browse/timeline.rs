@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use ringfence_consensus::explain;
-use ringfence_proto::peer::{Motive, Takeover, TakeoverReason};
+use ringfence_proto::{
+    peer::{Motive, Takeover, TakeoverReason},
+    v1::Period,
+};
 use ringfence_service::{
+    Service,
     history::{Load, MemberRecord, MemberState, Roster},
     proposer::wall_ms,
     visible::Visible,
@@ -32,6 +36,21 @@ pub struct Timeline {
     members: Vec<MemberLine>,
     /// The last 100 changes of leader, newest first.
     leaders: Vec<LeaderChange>,
+    /// The outages in this time, oldest first.
+    outages: Vec<Outage>,
+}
+
+/// A time of two seconds or more in which the cluster committed nothing.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Outage {
+    from_wall_ms: u64,
+    to_wall_ms: u64,
+}
+
+impl From<&Period> for Outage {
+    fn from(&Period { from_wall_ms, to_wall_ms }: &Period) -> Self {
+        Self { from_wall_ms, to_wall_ms }
+    }
 }
 
 /// The whole cluster's load during one time step.
@@ -90,7 +109,8 @@ struct LeaderChange {
 }
 
 impl Timeline {
-    pub fn of(visible: &Visible, roster: &Roster, last: Duration) -> Self {
+    pub fn of(visible: &Visible, service: &Service, last: Duration) -> Self {
+        let roster = &service.roster();
         let (to_wall_ms, started_wall_ms) = (wall_ms(), visible.started_wall_ms());
         let from_wall_ms = to_wall_ms.saturating_sub(last.min(LAST_MAX).as_millis() as u64).max(started_wall_ms);
         let (step, samples) = visible.load(from_wall_ms, to_wall_ms);
@@ -104,6 +124,7 @@ impl Timeline {
             now: visible.load(to_wall_ms.saturating_sub(NOW_MS), to_wall_ms).1.pop().map(Sample::from),
             members: roster.members.iter().map(line).collect(),
             leaders: leaders(roster),
+            outages: service.outages(from_wall_ms).iter().map(Outage::from).collect(),
         }
     }
 }

@@ -60,8 +60,10 @@ pub struct View {
     taken_wall_ms: u64,
     /// When this member last had a leader. The overview's data may be as old as this time.
     led_wall_ms: u64,
-    /// The start of the present leader's term.
+    /// The start of the present leader's term, or the end of an outage in that term.
     leader_since_wall_ms: Option<u64>,
+    /// The setting `cluster`.
+    cluster_name: String,
     /// Whether this member's data is deleted when its process exits.
     temporary: bool,
     /// The current problems, worst first. They include the stuck queues and saga runs that the
@@ -114,12 +116,13 @@ pub struct Overview {
     led_wall_ms: AtomicU64,
     onsets: Mutex<Onsets>,
     summaries: Summaries,
+    cluster_name: String,
     temporary: bool,
 }
 
 impl Overview {
     /// Starts sampling the rates. Call this function inside the Tokio runtime.
-    pub fn begin(service: &Service, members: &Members, temporary: bool) -> Arc<Self> {
+    pub fn begin(service: &Service, members: &Members, cluster_name: String, temporary: bool) -> Arc<Self> {
         let rates = Rates { step_ms: (TICK * SAMPLE_TICKS).as_millis() as u64, ..Rates::default() };
         let overview = Arc::new(Self {
             members: members.clone(),
@@ -129,6 +132,7 @@ impl Overview {
             led_wall_ms: AtomicU64::new(wall_ms()),
             onsets: Mutex::default(),
             summaries: Summaries::default(),
+            cluster_name,
             temporary,
         });
         tokio::spawn(overview.clone().count());
@@ -214,10 +218,12 @@ impl Overview {
         troubles.sort();
         let rates = self.rates.lock().clone();
         let takeover = roster.takeovers.get(&cluster.term).filter(|takeover| Some(takeover.leader) == cluster.leader);
+        let resumed_wall_ms = self.service.outages(0).last().map_or(0, |outage| outage.to_wall_ms);
         let view = View {
             taken_wall_ms,
             led_wall_ms,
-            leader_since_wall_ms: takeover.map(|takeover| takeover.wall_ms),
+            leader_since_wall_ms: takeover.map(|takeover| takeover.wall_ms.max(resumed_wall_ms)),
+            cluster_name: self.cluster_name.clone(),
             temporary: self.temporary,
             problems,
             nodes: nodes::nodes(cluster.leader, &statuses, &roster),

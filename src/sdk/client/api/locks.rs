@@ -82,6 +82,15 @@ impl Locks {
         Ok(Page { items: body.locks.into_iter().map(summary).collect(), more: body.more })
     }
 
+    /// Returns one page of `ringfence lock history`, as the protocol's message.
+    ///
+    /// # Errors
+    /// The errors of any read.
+    #[doc(hidden)]
+    pub async fn history_as_sent(&self, request: v1::LockHistoryRequest) -> Result<v1::LockHistoryResponse> {
+        Ok(self.client.call(self.client.read("lock history"), request).await?.body)
+    }
+
     /// Checks whether this token currently owns the lock. Use this check to protect an external
     /// resource. For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
     ///

@@ -43,6 +43,7 @@ has_header!(
     LockValidateResponse,
     LockDescribeResponse,
     LockListResponse,
+    LockHistoryResponse,
     LockSetPermitsResponse,
     ElectionCampaignResponse,
     ElectionAwaitSuccessorResponse,

@@ -5,8 +5,8 @@ use std::future::Future;
 use futures::stream::BoxStream;
 use ringfence_proto::v1::{
     self, access_client::AccessClient, cluster_client::ClusterClient, election_client::ElectionClient,
-    kv_client::KvClient, lock_client::LockClient, pipelined_answer::Answer, pipelined_call::Call,
-    session_client::SessionClient,
+    kv_client::KvClient, lock_client::LockClient, lock_history_client::LockHistoryClient, pipelined_answer::Answer,
+    pipelined_call::Call, session_client::SessionClient,
 };
 use tonic::{Code, Request, Response, Status};
 
@@ -106,6 +106,7 @@ unary! {
     LockClient.validate(LockValidateRequest) -> LockValidateResponse [Validate -> Validate];
     LockClient.describe(LockDescribeRequest) -> LockDescribeResponse;
     LockClient.list(LockListRequest) -> LockListResponse;
+    LockHistoryClient.list(LockHistoryRequest) -> LockHistoryResponse since "0.5.0";
     ElectionClient.campaign(ElectionCampaignRequest) -> ElectionCampaignResponse [Campaign -> Campaign];
     ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse since "0.3.0";
     ElectionClient.proclaim(ElectionProclaimRequest) -> ElectionProclaimResponse;

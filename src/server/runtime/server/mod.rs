@@ -105,6 +105,8 @@ pub struct Server {
     /// The ports that are being served. The first call to `stop` takes them, and leaves `None`.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
+    #[cfg(not(madsim))]
+    keeper: Arc<history::Keeper>,
 }
 
 /// The server's ports, the client port first. If a new protocol needs its own port, add the port
@@ -180,6 +182,26 @@ async fn open_ports(settings: &Settings, account: &AccountSlot) -> Result<(Ports
     Ok((open, first.unwrap_or(settings.client_listen)))
 }
 
+#[cfg(not(madsim))]
+fn begin_audit(settings: &Settings, replica: &Arc<Replica>) -> Result<Option<Trail>, StartError> {
+    let Some(log) = &settings.audit_log else { return Ok(None) };
+    let (trail, recorded) = Trail::begin(log, settings.node.id, settings.data_dir())?;
+    Claims::follow(trail.clone(), settings.node.id, recorded, replica);
+    Ok(Some(trail))
+}
+
+/// Starts raft, which founds the cluster unless this member joins one.
+async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forwarded) -> Result<Node, StartError> {
+    let joins = settings.join || settings.members.is_empty();
+    let node_settings = NodeSettings { joins, ..settings.node.clone() };
+    let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
+    if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
+        node.stop().await;
+        return Err(error.into());
+    }
+    Ok(node)
+}
+
 impl Server {
     /// Opens the ports and the data directory, replays the log, and starts serving. Returns as soon
     /// as clients can connect, even if there is no leader yet; see [`Server::ready`].
@@ -215,14 +237,7 @@ impl Server {
         let jwt = settings.jwt.as_ref().map(ringfence_service::identity::Issuer::new).transpose()?;
 
         #[cfg(not(madsim))]
-        let trail = match &settings.audit_log {
-            Some(log) => {
-                let (trail, recorded) = Trail::begin(log, settings.node.id, settings.data_dir())?;
-                Claims::follow(trail.clone(), settings.node.id, recorded, &replica);
-                Some(trail)
-            }
-            None => None,
-        };
+        let trail = begin_audit(&settings, &replica)?;
         #[cfg(madsim)]
         let trail = None;
 
@@ -235,19 +250,15 @@ impl Server {
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
+        #[cfg(not(madsim))]
+        let keeper = history::Keeper::open(&history, settings.node.id, settings.data_dir().cloned());
         let forwarded = Forwarded {
             proposer: proposer.clone(),
             reader: reader.clone(),
             account: slot.clone(),
             history: history.clone(),
         };
-        let joins = settings.join || settings.members.is_empty();
-        let node_settings = NodeSettings { joins, ..settings.node.clone() };
-        let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
-        if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
-            node.stop().await;
-            return Err(error.into());
-        }
+        let node = start_node(&settings, &replica, forwarded).await?;
         let shared = Arc::new(node.clone());
         let (directory, history_bytes) = (settings.data_dir().cloned(), settings.history_bytes);
         spawn(spilling::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
@@ -277,6 +288,8 @@ impl Server {
         #[cfg(not(madsim))]
         spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
         #[cfg(not(madsim))]
+        spawn(keeper.clone().run(account.node.clone(), stopping.clone()));
+        #[cfg(not(madsim))]
         let identities = Identities::new(jwt, settings.data_dir());
         #[cfg(madsim)]
         let identities = Identities::default();
@@ -292,7 +305,19 @@ impl Server {
         let backend = Backend { callers, members, zookeeper, redis, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
-        Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring })
+        Ok(Self {
+            node,
+            callers,
+            replica,
+            readiness,
+            proposer,
+            stopping,
+            address,
+            serving,
+            _monitoring,
+            #[cfg(not(madsim))]
+            keeper,
+        })
     }
 
     /// Returns the address of the client port.
@@ -348,6 +373,8 @@ impl Server {
             tracing::warn!("raft did not stop in time; all acknowledged writes are on disk");
         }
         self.proposer.consensus().clear();
+        #[cfg(not(madsim))]
+        self.keeper.clone().close().await;
         self.callers.close().await;
     }
 }

@@ -51,6 +51,15 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
+    /// Show who held a lock or led an election, and how each hold ended.
+    #[command(after_help = "\
+Examples:
+  ringfence lock history nightly
+  ringfence lock history nightly --lost --since 2d
+  ringfence lock history --since '2026-03-01 03:00'      the lost holds of all locks
+
+Times are in UTC. The cluster's outages stand between the holds, and the last lines say from when the list is complete.")]
+    History(HistoryArgs),
     /// Check whether a token currently holds a lock; exit code 3 if not.
     #[command(after_help = "\
 Examples:
@@ -129,6 +138,24 @@ Examples:
   ringfence lock acquire deploy
   coproc L { ringfence lock acquire deploy --stdin; }; read -r token <&${L[0]}
   ringfence --json lock acquire deploy --detach --ttl 10m";
+
+/// The arguments of `lock history`.
+#[derive(Debug, Args)]
+pub struct HistoryArgs {
+    /// Name of the lock or election. Without it, lists the lost holds of all names.
+    #[arg(value_parser = name())]
+    pub name: Option<String>,
+    /// Only holds that were lost, or that their holders may have given up in an outage.
+    #[arg(long)]
+    pub lost: bool,
+    /// Leave out what ended earlier: an age such as 2h, or a time in UTC such as 03:00 or
+    /// 2026-03-01T03:00.
+    #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
+    pub since: Option<u64>,
+    /// Maximum number of holds to show; the newest are shown.
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = number::<u32>(1..=100_000))]
+    pub limit: u32,
+}
 
 /// How a lock is shared.
 #[derive(Debug, Clone, Args)]

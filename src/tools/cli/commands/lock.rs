@@ -34,6 +34,7 @@ pub async fn run(context: &Context, command: LockCommand) -> Done {
         }
         LockCommand::Show { name, limit, read } => show(context, &name, limit, read).await,
         LockCommand::List { prefix, read } => list(context, &prefix, read).await,
+        LockCommand::History(args) => super::lock_history::run(context, args).await,
         LockCommand::Validate { name, token, read } => validate(context, &name, token, read).await,
         LockCommand::Permits { name, permits, .. } => set_permits(context, &name, permits).await,
         LockCommand::Release(args) => release(context, args).await,

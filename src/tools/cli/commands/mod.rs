@@ -9,6 +9,7 @@ pub mod fence;
 pub mod import;
 pub mod kv;
 pub mod lock;
+mod lock_history;
 pub mod patterns;
 pub mod session;
 pub mod watch;

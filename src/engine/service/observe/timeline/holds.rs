@@ -9,13 +9,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_core::{Entry, Outcome, State};
+use ringfence_core::{Entry, Outcome, State, query::Stats};
 use ringfence_replica::Observer;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::chunk::Chunk;
 use crate::{
-    ended::{self, Ending, Hold},
+    ended::{self, Hold},
+    observe::losses::intake::Intake,
     proposer::wall_ms,
 };
 
@@ -28,11 +29,6 @@ pub(super) const CHUNKS_MAX: usize = 200;
 /// Pruning runs after this many new chunks. It runs this rarely so that it visits each hold only a
 /// few times.
 const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
-/// Maximum number of incidents kept of each kind: forced releases and expiries. The kinds are
-/// limited separately, since one dead client can cause thousands of expiries.
-const INCIDENTS_MAX: usize = 1000;
-
-type Incident = Arc<Hold<Vec<u8>>>;
 
 /// Records every claim that ends.
 #[derive(Default)]
@@ -47,21 +43,24 @@ struct Log {
     /// The start of the history: holds that ended earlier may be missing. `None` until an entry is
     /// applied.
     since_wall_ms: Option<u64>,
-    forced: VecDeque<Incident>,
-    expired: VecDeque<Incident>,
+    losses: Intake,
 }
 
 impl Observer for Holds {
-    fn decided(&self, _leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
+    fn decided(&self, leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
+        log.losses.applied(entry.wall_ms, outcome.revision);
         for hold in ended::holds(entry, outcome) {
             log.push(&hold);
+            log.losses.ended(&hold, leader);
         }
     }
 
-    fn installed(&self, _index: u64, _state: &State) {
-        self.0.lock().since_wall_ms = None;
+    fn installed(&self, _index: u64, state: &State) {
+        let mut log = self.0.lock();
+        log.since_wall_ms = None;
+        log.losses.skipped_to(wall_ms(), state.read(&Stats).unwrap_or_default().revision);
     }
 }
 
@@ -72,15 +71,6 @@ impl Log {
             self.chunks_since_thinning += 1;
             self.trim();
         }
-        let incidents = match hold.ending {
-            Ending::Forced => &mut self.forced,
-            Ending::Expired if hold.granted_wall_ms.is_some() => &mut self.expired,
-            _ => return,
-        };
-        if incidents.len() == INCIDENTS_MAX {
-            incidents.pop_front();
-        }
-        incidents.push_back(Arc::new(hold.map(|text| text.to_vec())));
     }
 
     fn trim(&mut self) {
@@ -91,6 +81,11 @@ impl Log {
 }
 
 impl Holds {
+    /// Gives access to the new losses. No entry is applied meanwhile.
+    pub(super) fn losses<T>(&self, access: impl FnOnce(&mut Intake) -> T) -> T {
+        access(&mut self.0.lock().losses)
+    }
+
     /// Returns a snapshot of the history, so that readers don't hold the mutex and delay the
     /// applying of entries. The snapshot shares the full chunks, and copies the chunk that is still
     /// being filled.
@@ -98,7 +93,6 @@ impl Holds {
         let log = self.0.lock();
         HoldsSnapshot {
             chunks: log.full.iter().cloned().chain([Arc::new(log.open.clone())]).collect(),
-            incidents: log.forced.iter().chain(&log.expired).cloned().collect(),
             since_wall_ms: log.since_wall_ms.unwrap_or_else(wall_ms),
         }
     }
@@ -151,8 +145,6 @@ fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
 
 pub(crate) struct HoldsSnapshot {
     pub(super) chunks: Vec<Arc<Chunk>>,
-    /// All forced releases, followed by all expiries. Each group is ordered oldest first.
-    pub incidents: Vec<Incident>,
     since_wall_ms: u64,
 }
 
@@ -167,6 +159,10 @@ pub struct LockHistory<'a> {
 }
 
 impl HoldsSnapshot {
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = Hold<&[u8]>> {
+        self.chunks.iter().rev().flat_map(|chunk| chunk.newest_first(|_| true)).map(|(_, hold)| hold)
+    }
+
     pub fn of(&self, name: &[u8]) -> LockHistory<'_> {
         let wanted = xxh3_64(name);
         let mut history = LockHistory { since_wall_ms: self.since_wall_ms, ..LockHistory::default() };

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use ringfence_consensus::Membership;
 use ringfence_proto::peer::{Report, Takeover, TakeoverReason};
 use ringfence_replica::{Stopping, blocking};
@@ -15,6 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     load::{FINE_STEP, Latencies, Work},
+    outages,
+    reports::exchange,
     roster::MemberState,
     store::History,
     waiters::Waiters,
@@ -46,7 +47,10 @@ const DISK_EVERY: Duration = Duration::from_secs(60);
 /// Fills the history until the server stops.
 pub async fn record(history: Arc<History>, account: Account, data_dir: Option<PathBuf>, stopping: Stopping) {
     let (takeovers, polls) = (record_takeovers(&history, &*account.node), Recorder::default().run(&history, &account));
-    stopping.run(futures::future::join4(takeovers, polls, thin(&history), measure_disk(&history, data_dir))).await;
+    let outages = outages::detect(&history, &account);
+    stopping
+        .run(futures::future::join5(takeovers, polls, outages, thin(&history), measure_disk(&history, data_dir)))
+        .await;
 }
 
 /// Tells the other members that this member is shutting down cleanly.
@@ -54,19 +58,6 @@ pub async fn announce_stop(callers: &Callers, node: &dyn Membership) {
     let history = &callers.anonymous().member().history;
     history.stopping.store(true, Ordering::Relaxed);
     exchange(history, node, ANNOUNCE_TIMEOUT).await;
-}
-
-/// Exchanges reports with the other members. Returns all reports by node id, including this
-/// member's own.
-async fn exchange(history: &History, node: &dyn Membership, deadline: Duration) -> BTreeMap<u64, Report> {
-    let (own_id, own) = (node.status().id, &history.report());
-    let others = node.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
-    let ask = |id| async move {
-        let report = node.exchange(id, own.clone(), deadline).await.ok()?;
-        history.learn(id, &report);
-        Some((id, report))
-    };
-    join_all(others.map(ask)).await.into_iter().flatten().chain([(own_id, own.clone())]).collect()
 }
 
 async fn thin(history: &History) {

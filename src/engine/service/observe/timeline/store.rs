@@ -1,28 +1,46 @@
 //! Holds all parts of the history, and exchanges reports with other members.
 
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use parking_lot::Mutex;
-use ringfence_metrics::{Counter, ENTRY_COMMIT, Histogram, LOG_SYNC};
-use ringfence_proto::peer::Report;
+use parking_lot::{Mutex, MutexGuard};
+use ringfence_metrics::{Counter, ENTRY_COMMIT, Histogram, LOG_SYNC, OUTAGE_MS, OUTAGES};
+use ringfence_proto::{
+    peer::{HoldSearch, LockRecords, Report},
+    v1::Period,
+};
 use ringfence_replica::Replica;
 use tokio::time::Instant;
 
-use super::{elections::Elections, holds::Holds, load::Samples, roster::Roster};
-use crate::proposer::wall_ms;
+use super::{
+    elections::Elections, holds::Holds, incidents::Incidents, load::Samples, roster::Roster,
+    service_times::ServiceTimes,
+};
+use crate::{
+    observe::losses::{
+        record::{self, Periods},
+        search::Search,
+    },
+    proposer::wall_ms,
+};
 
 /// The number of leader changes in a report. Members pass these records to each other, so that the
 /// records survive a rolling restart.
 const TAKEOVERS_REPORTED: usize = 16;
+const OUTAGES_REPORTED: usize = 16;
 
 /// One member's record of the recent past.
 #[derive(Default)]
 pub struct History {
     pub(crate) started_wall_ms: u64,
     pub(crate) holds: Arc<Holds>,
+    pub(super) replica: Weak<Replica>,
+    /// Lock it only on a blocking thread: a search or a save holds it for milliseconds.
+    pub(super) incidents: Mutex<Incidents>,
+    pub(crate) outages: Mutex<Periods>,
+    pub(super) served: Mutex<ServiceTimes>,
     pub(crate) elections: Elections,
     pub(crate) samples: Mutex<Samples>,
     pub(crate) roster: Mutex<Roster>,
@@ -36,10 +54,48 @@ pub struct History {
 
 impl History {
     /// Creates a history that observes the replica, which must not have applied anything yet.
-    pub fn follow(replica: &Replica) -> Arc<Self> {
-        let history = Self { started_wall_ms: wall_ms(), ..Self::default() };
+    pub fn follow(replica: &Arc<Replica>) -> Arc<Self> {
+        let history = Self { started_wall_ms: wall_ms(), replica: Arc::downgrade(replica), ..Self::default() };
         replica.observe(history.holds.clone());
         Arc::new(history)
+    }
+
+    /// Brings the incidents up to date with the applied log, and locks them.
+    pub(super) fn settled(&self) -> MutexGuard<'_, Incidents> {
+        let mut incidents = self.incidents.lock();
+        incidents.settle(self.instance(), &self.holds, &self.outages);
+        incidents
+    }
+
+    pub(super) fn instance(&self) -> u64 {
+        self.replica.upgrade().map_or(0, |replica| replica.instance())
+    }
+
+    /// Searches this member's records. Call it on a blocking thread.
+    pub(crate) fn find(&self, search: &HoldSearch) -> LockRecords {
+        let Some(search) = Search::of(search) else { return LockRecords::default() };
+        let mut found = self.settled().archive.find(&search);
+        if !search.wanted.name.is_empty() {
+            // Memory also has the losses of an overflow.
+            let snapshot = self.holds.snapshot();
+            let past = snapshot.of(&search.wanted.name);
+            found
+                .holds
+                .extend(past.holds.iter().filter(|hold| search.wants_all_ends() || hold.is_lost()).map(record::of));
+            found.all_since_wall_ms = past.since_wall_ms;
+        }
+        search.select(&mut found.holds);
+        found
+    }
+
+    /// Records an outage of the cluster, unless it is known.
+    pub(super) fn add_outage(&self, outage: Period) {
+        if self.outages.lock().add(outage) && outage.to_wall_ms >= self.started_wall_ms {
+            let lasted_ms = record::length_ms(&outage);
+            tracing::warn!(lasted_ms, "the cluster had an outage, and serves again");
+            OUTAGES.add_one();
+            OUTAGE_MS.add(lasted_ms);
+        }
     }
 
     /// Merges another member's report, and returns this member's own report.
@@ -59,7 +115,11 @@ impl History {
     pub(super) fn report(&self) -> Report {
         let buckets = |histogram: &Histogram| histogram.cumulated().map(|(_, count)| count).collect();
         let takeovers = self.roster.lock().takeovers.values().rev().take(TAKEOVERS_REPORTED).copied().collect();
+        let outages = self.outages.lock().since(0).rev().take(OUTAGES_REPORTED).collect();
+        let served = self.served.lock().report(self.instance());
         Report {
+            outages,
+            served,
             started_wall_ms: self.started_wall_ms,
             stopping: self.stopping.load(Ordering::Relaxed),
             reads: self.reads.get(),
@@ -73,6 +133,7 @@ impl History {
     }
 
     pub(super) fn learn(&self, from: u64, report: &Report) {
+        report.outages.iter().for_each(|outage| self.add_outage(*outage));
         self.elections.learn(&report.elections);
         let mut roster = self.roster.lock();
         report.takeovers.iter().for_each(|takeover| roster.took_over(*takeover));

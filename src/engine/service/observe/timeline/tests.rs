@@ -52,7 +52,7 @@ fn holds_from_before_a_snapshot_end_with_their_times_and_causes() {
     assert_eq!(holds, expected);
     assert_eq!((past.holds[2].owner, past.holds[2].reason), (&b"job 2"[..], &b"hung"[..]));
     assert_eq!((past.gave_up.len(), past.usual_hold_ms(), past.since_wall_ms), (1, Some(30), 20));
-    assert_eq!(snapshot.incidents.len(), 2);
+    assert_eq!(history.settled().archive.take_all().holds.len(), 2);
 }
 
 /// Records an ended hold with a long session description, so that chunks fill quickly.

@@ -30,6 +30,8 @@ type Hold = Who & {
   from_wall_ms: number;
   to_wall_ms: number;
   ended?: "released" | "forced" | "expired" | "closed";
+  lost?: boolean;
+  explanation?: string;
   by?: string | null;
   reason?: string | null;
 };
@@ -39,6 +41,7 @@ type LockStory = Queue & {
   usual_hold_ms: number | null;
   history_since_wall_ms: number;
   history: Hold[];
+  outages: Period[];
   gave_up: { claimed_wall_ms: number; to_wall_ms: number }[];
 };
 
@@ -109,6 +112,7 @@ type Overview = {
   taken_wall_ms: number;
   led_wall_ms: number;
   leader_since_wall_ms: number | null;
+  cluster_name: string;
   temporary: boolean;
   cluster: { leader: number | null; term: number; revision: number; answered_by: number; members: Member[] };
   counts: { locks: number; sessions: number; keys: number; waiting: number; elections: number };
@@ -135,6 +139,7 @@ type Timeline = Period & {
   now: Sample | null;
   members: { id: number; spans: (Period & { state: MemberState })[] }[];
   leaders: Leadership[];
+  outages: Period[];
 };
 type ClusterEvent = {
   wall_ms: number;
@@ -143,6 +148,7 @@ type ClusterEvent = {
   by: string | null;
   reason: string | null;
   lock: Named | null;
+  token: number | null;
 };
 
 type Span = { prefix?: string; key?: string; from?: string; to?: string | null };

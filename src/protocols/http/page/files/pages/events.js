@@ -15,20 +15,20 @@ export function view({ events, more }, { params }) {
   const offset = Number(params.offset) || 0;
   return html`${heading("Events", { crumbs: html`<a href="#/">Overview</a>` })} ${eventList(events)}
     <div class="foot row">
-      <span class="grow">Members keep events in memory only.</span>
+      <span class="grow">Lost locks and outages outlast a restart; the other events may not.</span>
       ${offset ? link(filtered({ offset: Math.max(0, offset - LIMIT) }), "Newer") : ""}
       ${more ? link(filtered({ offset: offset + LIMIT }), "Older") : ""}
     </div>`;
 }
 
 /** @param {ClusterEvent} event */
-function item({ wall_ms, kind, text, by, reason, lock }) {
+function item({ wall_ms, kind, text, by, reason, lock, token }) {
   const sentence = html`<strong>${shown(by ?? "")}</strong>${shown(text.slice(by?.length))}`;
   return html`<li>
-    ${moment(wall_ms)}
-    <div class=${kind === "member_down" ? "critical" : ""}>
+    ${moment(wall_ms, true)}
+    <div class=${kind === "member_down" || kind === "outage" ? "critical" : ""}>
       ${lock ? html`<a href="#/locks/${lockId(lock)}">${sentence}</a>` : sentence}
-      ${reason && html`<p class="quiet">“${shown(reason)}”</p>`}
+      ${token && html`<p class="quiet">Token ${token}${reason && `, “${shown(reason)}”`}</p>`}
     </div>
   </li>`;
 }

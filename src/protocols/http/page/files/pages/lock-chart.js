@@ -4,6 +4,7 @@ import { svg } from "../lit/lit-html.js";
 import { clock, number, precise, program, programOnHost } from "../core/format.js";
 import { now } from "../core/state.js";
 import { chart, covers, curve, extent, percent, rule } from "../ui/chart.js";
+import { outageLanes } from "../ui/timeline.js";
 
 const [SPAN_MS_MIN, SPAN_MS_MAX] = [10_000, 6 * 3600_000];
 
@@ -47,12 +48,11 @@ export function lockChart(lock, all, tone) {
     to_wall_ms: now(),
   };
   const lengths = queueLengths(lock, holds, axis);
-  const forced = holds
-    .filter((hold) => hold.ended === "forced")
-    .map((hold) => rule(percent(axis, hold.to_wall_ms), "forced"));
+  const losses = holds.filter((hold) => hold.lost).map((hold) => rule(percent(axis, hold.to_wall_ms), "forced"));
   const lanes = [
-    { name: "Holder", value: "", kind: "holds", plot: [holds.map((hold) => bar(axis, hold)), forced] },
+    { name: "Holder", value: "", kind: "holds", plot: [holds.map((hold) => bar(axis, hold)), losses] },
     { name: "Waiting", value: "", kind: `curve ${tone}`, plot: curve(axis, lengths, number, true) },
+    ...outageLanes(axis, lock.outages),
   ];
   /** @param {number} wall */
   const notes = (wall) => [

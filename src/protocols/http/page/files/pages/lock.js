@@ -32,7 +32,6 @@ import { lockBadge } from "./locks.js";
 
 /** Rows of each list, until the user asks for all. */
 const ROWS = 6;
-const ENDINGS = { released: "released", expired: "lease ran out", closed: "session closed" };
 
 /** @param {Place} place */
 export const load = ({ name, params }) => read(`/v1/browse/lock?name=${name}`, { limit: params.all ? 1000 : 100 });
@@ -65,10 +64,8 @@ export function view(lock, { params }, overview) {
     </dl>
     ${holds.length ? lockChart(lock, holds, queueTone(lock, overview)) : ""}
     ${lock.owning > 1 ? section("Holders", `${number(lock.owning)} hold it`, [holders(lock, rows), more(lock.owning)]) : ""}
-    <div class="columns story">
-      ${section("Queue", lock.waiting > 1 ? `${number(lock.waiting)} wait, in this order` : "", [queue(lock, rows), more(lock.waiting)])}
-      ${section("History", `since ${clock(lock.history_since_wall_ms)}`, [history(holds.slice(0, rows)), more(holds.length)])}
-    </div>`;
+    ${section("Queue", lock.waiting > 1 ? `${number(lock.waiting)} wait, in this order` : "", [queue(lock, rows), more(lock.waiting)])}
+    ${section("History", `complete since ${clock(lock.history_since_wall_ms)}`, [history(holds.slice(0, rows)), more(holds.length)])}`;
 }
 
 /** @param {LockStory} lock @param {Holder} claim */
@@ -148,10 +145,11 @@ const queue = (lock, rows) =>
   });
 
 /** @param {Hold} hold */
-function ending({ ended, by, reason }) {
+function ending({ ended, lost, explanation, by, reason }) {
   if (!ended) return html`<b class="accent">holds it</b>`;
-  if (ended !== "forced") return ENDINGS[ended];
-  return [html`<span class="critical">by force</span>`, by && `, ${shown(by)}`, reason && beside(`“${shown(reason)}”`)];
+  if (ended !== "forced") return html`<span class=${lost ? "critical" : ""}>${shown(explanation)}</span>`;
+  const mark = html`<span class="critical">lost by force</span>`;
+  return [mark, by && `, ${shown(by)}`, reason && beside(`“${shown(reason)}”`)];
 }
 
 /** @param {Hold[]} holds */
@@ -160,20 +158,16 @@ const history = (holds) =>
     label: "History",
     rows: holds,
     key: (hold) => hold.token,
-    empty: "This member remembers no holder.",
+    empty: "No member remembers a holder.",
     columns: [
       {
-        head: "From",
+        head: "Time",
         kind: "quiet below-end",
-        width: holds.some((hold) => clock(hold.from_wall_ms).includes(" ")) ? 104 : 52,
-        cell: (hold) => moment(hold.from_wall_ms),
+        width: holds.some((hold) => clock(hold.from_wall_ms).includes(" ")) ? 260 : 160,
+        cell: (hold) => [moment(hold.from_wall_ms, true), " to ", hold.ended ? moment(hold.to_wall_ms, true) : "now"],
       },
-      {
-        head: "Holder",
-        kind: "top",
-        width: "30%",
-        cell: (hold) => html`<span title="Token ${hold.token}">${holder(hold)}</span>`,
-      },
+      { head: "Token", kind: "quiet", width: 190, cell: (hold) => hold.token },
+      { head: "Holder", kind: "top", width: "22%", cell: (hold) => holder(hold) },
       {
         head: "Held for",
         kind: "figure top-end",

@@ -10,7 +10,7 @@ import { ring } from "../ui/icons.js";
 import { problemList } from "../ui/problems.js";
 import { table } from "../ui/table.js";
 import { heading, link, section } from "../ui/text.js";
-import { loadTimeline, measureLane, memberLane, rangeTabs } from "../ui/timeline.js";
+import { loadTimeline, measureLane, memberLane, outageLanes, rangeTabs } from "../ui/timeline.js";
 import { eventList } from "./events.js";
 import { lockColumns } from "./locks.js";
 
@@ -45,6 +45,7 @@ export function view([timeline, { events }], place, overview) {
 function lastHours(timeline, events, { nodes, problems }) {
   const lanes = [
     ...nodes.map((node) => memberLane(timeline, node)),
+    ...outageLanes(timeline, timeline.outages),
     measureLane(timeline, "Writes", "writes", (rate) => `${figure(rate)} /s`, "wide-only"),
     measureLane(timeline, "p99 write", "write_p99_ms", precise, "wide-only"),
     measureLane(timeline, "Waiting", "waiting", number, problems.some(({ lock }) => lock) ? "warning" : ""),

@@ -20,6 +20,7 @@ const PARTS = /** @type {const} */ ([
   ["cluster", "Cluster"],
 ]);
 
+const clusterName = () => state.overview?.cluster_name;
 const currentPart = () => PARTS.find(([part]) => part === here().part) ?? PARTS[0];
 
 /** @param {unknown} badge */
@@ -49,7 +50,8 @@ export const frame = (content, badge, refusal) =>
   html`<header class="side">
       <button class="skip" @click=${() => element("main")?.focus()}>Skip to the content</button>
       <a class="brand row" href="#/"
-        ><span class="row ${state.lost ? "stale" : ""}">${ring(state.overview?.nodes)}</span>Ringfence</a
+        ><span class="row ${state.lost ? "stale" : ""}">${ring(state.overview?.nodes)}</span
+        ><span class="clip">Ringfence <small>${clusterName()}</small></span></a
       >
       <button class="finder" aria-label="Search Ctrl K" @click=${openFinder}>
         ${icon("search")}<span class="grow">Search</span> <kbd>Ctrl K</kbd>
@@ -66,7 +68,7 @@ export const frame = (content, badge, refusal) =>
     </main>`;
 
 export function updateTab() {
-  const title = [shown(decode(here().name)), currentPart()[1], "Ringfence"].filter(Boolean).join(" – ");
+  const title = [shown(decode(here().name)), currentPart()[1], clusterName(), "Ringfence"].filter(Boolean).join(" – ");
   if (document.title !== title) document.title = title;
   const cluster = state.overview?.cluster;
   const isTroubled = cluster?.members.some((member) => !member.reachable || member.alarms?.length);

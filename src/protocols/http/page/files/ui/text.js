@@ -48,7 +48,7 @@ export const since = (wall) => time(wall, age(wall));
 /** @param {number | null} wall */
 export const ago = (wall) => time(wall, `${age(wall)} ago`);
 /** @param {number} wall */
-export const moment = (wall) => time(wall, clock(wall));
+export const moment = (wall, withSeconds = false) => time(wall, clock(wall, withSeconds));
 
 export const pulse = html`<span class="pulse"></span>`;
 

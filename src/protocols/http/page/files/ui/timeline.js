@@ -2,6 +2,7 @@
 
 import { svg } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
+import { duration } from "../core/format.js";
 import { filtered } from "../core/place.js";
 import { chosenTime, covers, curve, extent } from "./chart.js";
 import { tabs } from "./filters.js";
@@ -44,6 +45,20 @@ export function memberLane(timeline, member) {
       return svg`<rect class=${span.state} x="${x}%" width="${width}%" y=${13 - half} height=${2 * half} rx=${half} />`;
     });
   return { name: `Node ${member.id}`, value: state ?? "–", tone: state && TONES[state], plot };
+}
+
+/**
+ * Returns a lane with the cluster's outages, if the axis has any.
+ * @param {Period} axis @param {Period[]} all
+ */
+export function outageLanes(axis, all) {
+  const outages = all.filter((outage) => outage.to_wall_ms > axis.from_wall_ms);
+  const plot = outages.map((outage) => {
+    const { x, width } = extent(axis, { ...outage, from_wall_ms: Math.max(outage.from_wall_ms, axis.from_wall_ms) });
+    return svg`<rect class="down" x="${x}%" width="${width}%" y="8.5" height="9" rx="4.5" />`;
+  });
+  const total = outages.reduce((sum, outage) => sum + outage.to_wall_ms - outage.from_wall_ms, 0);
+  return outages.length ? [{ name: "Outage", value: duration(total - (total % 1000)), tone: "critical", plot }] : [];
 }
 
 /**

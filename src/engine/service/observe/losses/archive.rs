@@ -1,0 +1,124 @@
+//! Keeps the lost holds and the outages in bounded memory, and tracks what the file lacks.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use ringfence_proto::{
+    peer::{LockRecords, Stretch},
+    v1::RecordedHold,
+};
+
+use super::{
+    coverage::Coverage,
+    record::{self, Key, Periods},
+    search::Search,
+};
+
+/// Maximum memory of the expired holds, and again of the others: about 20 000 holds each. Beyond
+/// it, the oldest are dropped.
+pub const SHELF_BYTES_MAX: usize = 8 << 20;
+/// If more holds than this wait for a slow disk, the file is written anew instead.
+const UNSAVED_MAX: usize = 20_000;
+
+#[derive(Default)]
+pub struct Archive {
+    /// Expiries are frequent, so they must not push out what people did.
+    expired: Shelf,
+    others: Shelf,
+    pub outages: Periods,
+    overflows: Periods,
+    seen: Coverage,
+    forgotten: Stretch,
+    /// The records that the file lacks; `None` if it must be written anew.
+    unsaved: Option<LockRecords>,
+}
+
+#[derive(Default)]
+struct Shelf {
+    holds: BTreeMap<Key, Box<RecordedHold>>,
+    bytes: usize,
+}
+
+fn weight(hold: &RecordedHold) -> usize {
+    size_of::<(Key, RecordedHold)>() + hold.encoded_len()
+}
+
+impl Archive {
+    pub fn add(&mut self, mut records: LockRecords) {
+        self.seen.add(records.seen);
+        if let Some(forgotten) = records.forgotten {
+            self.forget(forgotten.last_revision, forgotten.to_wall_ms);
+        }
+        records.holds.retain(|hold| self.add_hold(hold));
+        records.outages.retain(|outage| self.outages.add(*outage));
+        records.overflows.retain(|overflow| self.overflows.add(*overflow));
+        self.unsaved.take_if(|unsaved| unsaved.holds.len() > UNSAVED_MAX);
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.holds.extend(records.holds);
+            unsaved.outages.extend(records.outages);
+            unsaved.overflows.extend(records.overflows);
+        }
+    }
+
+    pub fn has(&self, hold: &RecordedHold) -> bool {
+        [&self.expired, &self.others].iter().any(|shelf| shelf.holds.contains_key(&record::key(hold)))
+    }
+
+    /// Returns whether the hold is new.
+    fn add_hold(&mut self, hold: &RecordedHold) -> bool {
+        let shelf = if hold.ended == "expired" { &mut self.expired } else { &mut self.others };
+        if shelf.holds.insert(record::key(hold), Box::new(hold.clone())).is_some() {
+            return false;
+        }
+        shelf.bytes += weight(hold);
+        let mut dropped = None;
+        while shelf.bytes > SHELF_BYTES_MAX
+            && let Some((_, oldest)) = shelf.holds.pop_first()
+        {
+            shelf.bytes = shelf.bytes.saturating_sub(weight(&oldest));
+            dropped = Some(oldest);
+        }
+        if let Some(dropped) = dropped {
+            self.forget(dropped.revision, dropped.ended_wall_ms.saturating_add(1));
+        }
+        true
+    }
+
+    fn forget(&mut self, revision: u64, wall_ms: u64) {
+        self.forgotten.last_revision = self.forgotten.last_revision.max(revision);
+        self.forgotten.to_wall_ms = self.forgotten.to_wall_ms.max(wall_ms);
+    }
+
+    /// Returns the newest holds that a search wants, and all that an answer says beside them.
+    pub fn find(&self, search: &Search<'_>) -> LockRecords {
+        let mut holds = Vec::new();
+        for shelf in [&self.expired, &self.others] {
+            let newest_first = shelf.holds.values().rev().map(Box::as_ref);
+            holds.extend(newest_first.filter(|hold| search.wants(hold)).take(search.enough()).cloned());
+        }
+        self.with(holds)
+    }
+
+    /// Returns the records for a new file.
+    pub fn take_all(&mut self) -> LockRecords {
+        self.unsaved = Some(LockRecords::default());
+        let holds = self.expired.holds.values().chain(self.others.holds.values()).map(Box::as_ref);
+        LockRecords { forgotten: Some(self.forgotten), ..self.with(holds.cloned().collect()) }
+    }
+
+    /// Returns the records to append to the file, or `None` if it must be written anew.
+    pub fn take_unsaved(&mut self) -> Option<LockRecords> {
+        let unsaved = std::mem::take(self.unsaved.as_mut()?);
+        Some(LockRecords { seen: self.seen.after(&self.forgotten), ..unsaved })
+    }
+
+    fn with(&self, holds: Vec<RecordedHold>) -> LockRecords {
+        LockRecords {
+            holds,
+            outages: self.outages.since(0).collect(),
+            overflows: self.overflows.since(0).collect(),
+            seen: self.seen.after(&self.forgotten),
+            ..LockRecords::default()
+        }
+    }
+}

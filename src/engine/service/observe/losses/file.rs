@@ -1,0 +1,104 @@
+//! Stores the archive in the member's data directory.
+//!
+//! The file begins with [`MAGIC`] and the cluster's instance id. Each frame after that has a
+//! length, a checksum and one `LockRecords`. A reader stops at the first bad frame, so no content
+//! prevents a start. The time of the file's last change is when the member last saw the cluster
+//! serve, which dates an outage of all members.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use bytes::Buf as _;
+use prost::Message as _;
+use ringfence_proto::peer::LockRecords;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::archive::SHELF_BYTES_MAX;
+
+/// The name is hidden, so that restores and earlier releases accept the directory.
+pub const NAME: &str = ".lock-history";
+const MAGIC: &[u8] = b"ringfence lock history 1\n";
+/// After this many appended bytes, the file is written anew, without the dropped holds.
+const APPENDED_BYTES_MAX: usize = 4 << 20;
+const READ_BYTES_MAX: usize = 2 * (SHELF_BYTES_MAX + APPENDED_BYTES_MAX);
+
+/// The content of an earlier process's file.
+pub struct Stored {
+    pub instance: u64,
+    pub served: SystemTime,
+    pub records: Vec<LockRecords>,
+}
+
+pub fn read(directory: &Path) -> Option<Stored> {
+    let path = directory.join(NAME);
+    // Opening a pipe would block.
+    let served = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?.modified().ok()?;
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
+    let mut rest = bytes.strip_prefix(MAGIC)?;
+    let instance = rest.try_get_u64().ok()?;
+    Some(Stored { instance, served, records: std::iter::from_fn(|| next_frame(&mut rest)).collect() })
+}
+
+fn next_frame(rest: &mut &[u8]) -> Option<LockRecords> {
+    let length = rest.try_get_u32().ok()? as usize;
+    let checksum = rest.try_get_u64().ok()?;
+    LockRecords::decode(rest.split_off(..length).filter(|body| xxh3_64(body) == checksum)?).ok()
+}
+
+/// The open file.
+pub struct Writer {
+    file: File,
+    instance: u64,
+    appended_bytes: usize,
+}
+
+impl Writer {
+    /// Replaces the file. Fails if the directory doesn't exist.
+    pub fn create(directory: &Path, instance: u64, records: &LockRecords) -> io::Result<Self> {
+        let path = directory.join(NAME);
+        let draft: PathBuf = if path.exists() { path.with_extension("new") } else { path.clone() };
+        // A leftover file may have other permissions.
+        let _ = fs::remove_file(&draft);
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
+        file.write_all(&[MAGIC, &instance.to_be_bytes()].concat())?;
+        write_frame(&mut file, records)?;
+        if draft != path {
+            fs::rename(draft, path)?;
+        }
+        Ok(Self { file, instance, appended_bytes: 0 })
+    }
+
+    pub fn can_append(&self, instance: u64, records: &LockRecords) -> bool {
+        self.instance == instance && self.appended_bytes + records.encoded_len() <= APPENDED_BYTES_MAX
+    }
+
+    pub fn append(&mut self, records: &LockRecords) -> io::Result<()> {
+        self.appended_bytes += write_frame(&mut self.file, records)?;
+        Ok(())
+    }
+
+    pub fn set_served(&self, time: SystemTime) -> io::Result<()> {
+        self.file.set_modified(time)
+    }
+}
+
+/// Whether the records say more than how far the member has followed the log.
+pub fn has_incidents(records: &LockRecords) -> bool {
+    !(records.holds.is_empty() && records.outages.is_empty() && records.overflows.is_empty())
+}
+
+fn write_frame(file: &mut File, records: &LockRecords) -> io::Result<usize> {
+    let body = records.encode_to_vec();
+    let frame = [&(body.len() as u32).to_be_bytes()[..], &xxh3_64(&body).to_be_bytes(), &body].concat();
+    file.write_all(&frame)?;
+    if has_incidents(records) {
+        file.sync_data()?;
+    }
+    Ok(frame.len())
+}

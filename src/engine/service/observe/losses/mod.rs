@@ -1,0 +1,21 @@
+//! This member's lasting record of lost holds and outages. It isn't replicated: every member
+//! applies every entry, and so finds the same losses.
+//!
+//! - `intake` collects losses while entries are applied, and bounds a flood of them.
+//! - `archive` keeps them, with the outages. Applying an entry never waits for its mutex.
+//! - `coverage` works out for which times the record is complete.
+//! - `file` stores the archive.
+//! - `record` converts a hold, and explains its end in words.
+//! - `search` selects the holds for one answer.
+//!
+//! Adding a record twice changes nothing. So the file, a replayed log and other members' answers
+//! may overlap freely.
+
+pub(super) mod archive;
+pub(super) mod coverage;
+pub(super) mod file;
+pub(super) mod intake;
+pub(super) mod record;
+pub(super) mod search;
+#[cfg(test)]
+mod tests;

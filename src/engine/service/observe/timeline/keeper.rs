@@ -1,0 +1,133 @@
+//! Logs new losses, and saves the incidents. Both run in the background, and neither waits for the
+//! other.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use parking_lot::Mutex;
+use ringfence_consensus::Membership;
+use ringfence_core::SessionId;
+use ringfence_replica::{Stopping, blocking};
+use tokio::time::{sleep, timeout};
+
+use super::store::History;
+use crate::observe::losses::{
+    file::{self, Writer},
+    record,
+};
+
+const EVERY: Duration = Duration::from_millis(500);
+/// The log counts the losses that it left out once in this many rounds.
+const SUMMARY_ROUNDS: u64 = 10;
+/// The pause after the file couldn't be written.
+const BACK_OFF: Duration = Duration::from_secs(10);
+/// How long a stopping server waits for the file.
+const END_PATIENCE: Duration = Duration::from_millis(500);
+
+/// Keeps one member's lock history across restarts.
+pub struct Keeper {
+    history: Arc<History>,
+    directory: Option<PathBuf>,
+    writer: Mutex<Option<Writer>>,
+}
+
+impl Keeper {
+    /// Reads the stored history of this member. Call it before any entry is applied.
+    pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>) -> Arc<Self> {
+        history.holds.losses(|intake| {
+            intake.member = member;
+            intake.started_wall_ms = history.started_wall_ms;
+        });
+        let stored = directory.as_deref().and_then(file::read);
+        history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
+        history.incidents.lock().stored = stored;
+        Arc::new(Self { history: history.clone(), directory, writer: Mutex::default() })
+    }
+
+    /// Logs and saves until the server stops.
+    pub async fn run(self: Arc<Self>, node: Arc<dyn Membership>, stopping: Stopping) {
+        stopping.run(futures::future::join(self.keep_logging(), self.keep_saving(&*node))).await;
+    }
+
+    /// Logs and saves for the last time.
+    pub async fn close(self: Arc<Self>) {
+        self.log(true);
+        let _ = timeout(END_PATIENCE, blocking(move || self.save(true))).await;
+    }
+
+    async fn keep_logging(&self) {
+        for round in 0_u64.. {
+            sleep(EVERY).await;
+            let sums_up = round.is_multiple_of(SUMMARY_ROUNDS);
+            self.log(sums_up);
+            if sums_up {
+                // Losses must not pile up while a save hangs.
+                let history = self.history.clone();
+                let _ = blocking(move || drop(history.settled())).await;
+            }
+        }
+    }
+
+    fn log(&self, sums_up: bool) {
+        let holds = &self.history.holds;
+        for hold in holds.losses(|intake| std::mem::take(&mut intake.to_log)) {
+            tracing::warn!(
+                name = &*String::from_utf8_lossy(&hold.name),
+                token = hold.token,
+                holder = hold.session_owner.as_str(),
+                user = hold.user.as_str(),
+                session = %SessionId(hold.session_id),
+                held_ms = hold.ended_wall_ms.saturating_sub(hold.granted_wall_ms),
+                cause = record::cause(&hold).as_str(),
+                "a lock was lost"
+            );
+        }
+        if sums_up && let count @ 1.. = holds.losses(|intake| std::mem::take(&mut intake.not_logged)) {
+            tracing::warn!(count, "more locks were lost than the log names; see `ringfence lock history`");
+        }
+    }
+
+    async fn keep_saving(self: &Arc<Self>, node: &dyn Membership) {
+        let mut snapshot = 0;
+        let mut has_failed = false;
+        loop {
+            sleep(if has_failed { BACK_OFF } else { EVERY }).await;
+            // A restart replays only the entries after the snapshot, so the file must reach it.
+            let newest = node.status().snapshot;
+            let is_due = std::mem::replace(&mut snapshot, newest) != newest;
+            let keeper = self.clone();
+            let saved = blocking(move || keeper.save(is_due)).await.flatten();
+            if !has_failed && let Err(error) = &saved {
+                tracing::warn!(%error, file = file::NAME, "the lock history can't be saved, so a restart would lose its end");
+            }
+            has_failed = saved.is_err();
+        }
+    }
+
+    /// Saves new incidents. If `is_due`, also saves that there were none.
+    pub(crate) fn save(&self, is_due: bool) -> io::Result<()> {
+        let instance = self.history.instance();
+        let Some(directory) = self.directory.as_deref().filter(|_| instance != 0) else { return Ok(()) };
+        let mut slot = self.writer.lock();
+        let unsaved = self.history.settled().archive.take_unsaved();
+        // After an error, the slot stays empty, and the next save writes everything.
+        let writer = match slot.take().zip(unsaved) {
+            Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) => {
+                if is_due || file::has_incidents(&unsaved) {
+                    writer.append(&unsaved)?;
+                }
+                writer
+            }
+            _ => {
+                let all = self.history.incidents.lock().archive.take_all();
+                Writer::create(directory, instance, &all)?
+            }
+        };
+        let ago = self.history.served.lock().ago(instance).unwrap_or_default();
+        slot.insert(writer).set_served(SystemTime::now() - ago)
+    }
+}

@@ -1,0 +1,29 @@
+//! `ringfence.v1.LockHistory`.
+
+use ringfence_proto::v1::{self, lock_history_server};
+use ringfence_service::{Service, lock_history, members::Members};
+use tonic::{Request, Response};
+
+use crate::{
+    convert::header,
+    convert_request::page,
+    errors::{Reply, status},
+};
+
+/// Maximum number of holds in one response.
+const PAGE_MAX: usize = 1000;
+
+pub struct LockHistory {
+    pub service: Service,
+    pub members: Members,
+}
+
+#[ringfence_async_impl::async_impl]
+impl lock_history_server::LockHistory for LockHistory {
+    async fn list(&self, request: Request<v1::LockHistoryRequest>) -> Reply<v1::LockHistoryResponse> {
+        let mut wanted = request.into_inner();
+        wanted.limit = page(wanted.limit, PAGE_MAX)? as u32;
+        let answer = lock_history::list(&self.service, &self.members, wanted).await.map_err(status)?;
+        Ok(Response::new(v1::LockHistoryResponse { header: header(&self.service, 0), ..answer }))
+    }
+}

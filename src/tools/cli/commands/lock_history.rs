@@ -1,0 +1,149 @@
+//! `ringfence lock history`.
+
+use ringfence_proto::v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold};
+use serde_json::Value;
+
+use crate::args::lock::HistoryArgs;
+use crate::context::{Context, Done};
+use crate::output::failure::Failure;
+use crate::output::{Object, aligned, escape, session_hex, wall_time};
+
+/// A member never returns more holds in one response.
+const PAGE: u32 = 1000;
+
+/// Runs the command.
+pub async fn run(context: &Context, args: HistoryArgs) -> Done {
+    if args.name.as_deref() == Some("") {
+        return Err(Failure::usage("the name is empty").next("leave it out to list the lost holds of all locks"));
+    }
+    let history = fetch(context, &args).await?;
+    context.finish(|| object(&history), || [table(&history, args.name.is_none()), notes(&history).join("\n")].concat())
+}
+
+/// Returns the newest holds, oldest first.
+async fn fetch(context: &Context, args: &HistoryArgs) -> Result<LockHistoryResponse, Failure> {
+    let locks = context.client.locks();
+    let after = |holds: &[RecordedHold]| LockHistoryRequest {
+        name: args.name.clone().unwrap_or_default().into(),
+        lost: args.lost,
+        since_wall_ms: args.since.unwrap_or(0),
+        limit: PAGE.min(args.limit - holds.len() as u32),
+        before: holds.last().cloned(),
+    };
+    let mut history = locks.history_as_sent(after(&[])).await?;
+    while history.more && history.holds.len() < args.limit as usize {
+        let page = locks.history_as_sent(after(&history.holds)).await?;
+        history.more = page.more;
+        history.holds.extend(page.holds);
+    }
+    history.holds.reverse();
+    Ok(history)
+}
+
+fn object(history: &LockHistoryResponse) -> Object {
+    let period = |it: &Period| Object::new().field("from_wall_ms", it.from_wall_ms).field("to_wall_ms", it.to_wall_ms);
+    let text = |text: &str| if text.is_empty() { Value::Null } else { text.into() };
+    let time = |wall_ms: u64| (wall_ms > 0).then_some(wall_ms);
+    let hold = |hold: &RecordedHold| {
+        Object::new()
+            .bytes("name", &hold.name)
+            .field("token", hold.token)
+            .field("holder", hold.holder.as_str())
+            .field("user", text(&hold.user))
+            .field("session", session_hex(hold.session_id))
+            .field("session_owner", hold.session_owner.as_str())
+            .field("ttl_ms", hold.ttl_ms)
+            .field("from_wall_ms", hold.granted_wall_ms)
+            .field("to_wall_ms", time(hold.ended_wall_ms))
+            .field("ended", text(&hold.ended))
+            .field("lost", hold.lost)
+            .field("by", text(&hold.by))
+            .field("reason", text(&hold.reason))
+            .field("outage", hold.outage.as_ref().map(period))
+            .field("explanation", hold.explanation.as_str())
+    };
+    Object::new()
+        .list("holds", history.holds.iter().map(hold))
+        .field("more", history.more)
+        .list("outages", history.outages.iter().map(period))
+        .field("lost_since_wall_ms", history.lost_since_wall_ms)
+        .field("all_since_wall_ms", time(history.all_since_wall_ms))
+        .list("gaps", history.gaps.iter().map(period))
+        .list("overflows", history.overflows.iter().map(period))
+        .field("silent_members", history.silent_members.clone())
+        .field("stale", history.stale)
+}
+
+/// Lists the holds by their ends. An outage stands before the holds that it may have ended.
+fn table(history: &LockHistoryResponse, with_names: bool) -> String {
+    let row = |hold: &RecordedHold| {
+        let user = if hold.user.is_empty() { String::new() } else { format!(", as {}", hold.user) };
+        let mut cells = vec![span(hold.granted_wall_ms, hold.ended_wall_ms)];
+        cells.extend(with_names.then(|| escape(&hold.name)));
+        cells.push(format!("token {}", hold.token));
+        cells.extend([hold.holder.clone() + &user, hold.explanation.clone()].map(|text| escape(text.as_bytes())));
+        cells
+    };
+    let outage_line = |outage: &Period| {
+        let seconds = outage.to_wall_ms.saturating_sub(outage.from_wall_ms) / 1000;
+        format!(
+            "{}  outage: the cluster committed nothing for {seconds} s\n",
+            span(outage.from_wall_ms, outage.to_wall_ms)
+        )
+    };
+    // A lock's own list needs no outage from before its first hold.
+    let first_wall_ms = history.holds.iter().map(|hold| hold.granted_wall_ms).min();
+    let first_wall_ms = first_wall_ms.filter(|_| !with_names || history.more).unwrap_or(0);
+    let mut outages = history.outages.iter().filter(|outage| outage.to_wall_ms >= first_wall_ms).peekable();
+    let mut lines = String::new();
+    for (hold, line) in history.holds.iter().zip(aligned(&[], history.holds.iter().map(row)).lines()) {
+        let wall_ms = hold.ended_wall_ms.max(hold.granted_wall_ms);
+        while let Some(outage) = outages.next_if(|it| it.from_wall_ms <= wall_ms || hold.outage.as_ref() == Some(it)) {
+            lines += &outage_line(outage);
+        }
+        lines += &format!("{line}\n");
+    }
+    lines.extend(outages.map(outage_line));
+    lines
+}
+
+/// Says what the list may lack.
+fn notes(history: &LockHistoryResponse) -> Vec<String> {
+    let mut notes = Vec::new();
+    if history.holds.is_empty() {
+        notes.push("No such hold is on record.".to_owned());
+    }
+    if history.more {
+        notes.push(format!("These are the newest {} holds; --limit shows more.", history.holds.len()));
+    }
+    let since = moment(history.lost_since_wall_ms);
+    notes.push(match history.all_since_wall_ms {
+        all if all <= history.lost_since_wall_ms => format!("The record is complete since {since}. Times are in UTC."),
+        all => {
+            format!("Lost holds are complete since {since}, and the others since {}. Times are in UTC.", moment(all))
+        }
+    });
+    for (periods, why) in [
+        (&history.gaps, "no member that answered has a record of that time"),
+        (&history.overflows, "more holds were lost than a member keeps"),
+    ] {
+        notes.extend(periods.iter().map(|it| format!("Gap from {}: {why}.", span(it.from_wall_ms, it.to_wall_ms))));
+    }
+    notes.extend(history.silent_members.iter().map(|id| format!("Node {id} didn't add its record.")));
+    if history.stale {
+        notes.push("The member that answered has no leader now, so the newest holds may be missing.".to_owned());
+    }
+    notes
+}
+
+fn moment(wall_ms: u64) -> String {
+    wall_time(wall_ms).replace('T', " ").replace('Z', "")
+}
+
+/// Formats two times, and leaves out the second date if it is the same. An end of 0 is "now".
+fn span(from_wall_ms: u64, to_wall_ms: u64) -> String {
+    let from = moment(from_wall_ms);
+    let to = if to_wall_ms == 0 { "now".to_owned() } else { moment(to_wall_ms) };
+    let time = to.split_once(' ').filter(|(date, _)| from.starts_with(date)).map_or(&*to, |(_, time)| time);
+    format!("{from} to {time}")
+}

@@ -1,0 +1,74 @@
+//! Parses a point in the past, as people type it.
+
+use std::time::UNIX_EPOCH;
+
+use ringfence_input::values::{bare, duration};
+
+const DAY_MS: i64 = 24 * 3600 * 1000;
+const FORMS: &str = "give an age such as 2h, or a time in UTC such as 03:00, 2026-03-01 or 2026-03-01T03:00:00+01:00";
+
+/// Returns milliseconds since 1970.
+pub fn parse(text: &str) -> Result<u64, String> {
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    match at(bare(text), now_ms) {
+        None => Err(FORMS.to_owned()),
+        Some(wall_ms) if wall_ms > now_ms => {
+            Err("that is in the future; a time without an offset is in UTC".to_owned())
+        }
+        Some(wall_ms) => Ok(wall_ms.try_into().unwrap_or(0)),
+    }
+}
+
+fn at(text: &str, now_ms: i64) -> Option<i64> {
+    let text = text.to_ascii_lowercase();
+    if let Ok(age) = duration(text.trim_end_matches(" ago")) {
+        return Some(now_ms.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)));
+    }
+    let dated = text.split_at_checked(10).and_then(|(date, rest)| Some((rfc3339(&format!("{date}T00:00:00Z"))?, rest)));
+    match dated {
+        Some((midnight_ms, "")) => Some(midnight_ms),
+        Some((midnight_ms, time)) => Some(midnight_ms + time_of_day(time.strip_prefix(['t', ' '])?)?),
+        // The clock last showed this time today or yesterday.
+        None => Some(now_ms - (now_ms - time_of_day(&text)?).rem_euclid(DAY_MS)),
+    }
+}
+
+/// Reads a time with an optional offset, as milliseconds after midnight in UTC.
+fn time_of_day(text: &str) -> Option<i64> {
+    let text = text.trim_end_matches("utc").trim_end_matches('z');
+    let Some((time, offset)) = text.split_once(['+', '-']) else { return clock(text) };
+    let offset = format!("{:0<4}", offset.replace(':', ""));
+    let (hours, minutes) = offset.split_at_checked(2)?;
+    let offset_ms = clock(&format!("{hours}:{minutes}"))?;
+    Some(clock(time)? + if text.contains('+') { -offset_ms } else { offset_ms })
+}
+
+fn clock(text: &str) -> Option<i64> {
+    let (hours, rest) = text.trim().split_once(':')?;
+    let seconds = if rest.contains(':') { "" } else { ":00" };
+    rfc3339(&format!("1970-01-01T{hours:0>2}:{rest}{seconds}Z"))
+}
+
+fn rfc3339(text: &str) -> Option<i64> {
+    Some(humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ages_dates_and_times_mean_the_same_moment() {
+        let now_ms = rfc3339("2026-03-02T01:00:00Z").unwrap();
+        let expected = rfc3339("2026-03-01T03:00:00Z");
+        let dated =
+            ["2026-03-01 03:00", "2026-03-01T03:00:00.000Z", "2026-03-01T04:00+01:00", "2026-02-28 22:00 -0500"];
+        for text in ["22h", "22H ago", "3:00", "03:00:00 UTC"].into_iter().chain(dated) {
+            assert_eq!(at(text, now_ms), expected, "{text}");
+        }
+        assert_eq!(at("2026-03-02", now_ms), Some(now_ms - 3_600_000));
+        for text in ["", "soon", "25:00", "2026-02-30", "01.03.2026", "ééééé:ééééé"] {
+            assert_eq!(at(text, now_ms), None, "{text}");
+        }
+    }
+}
