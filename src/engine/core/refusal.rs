@@ -9,7 +9,8 @@ pub enum Refusal {
     /// A size or a count is over its limit.
     #[error("{what} is {actual}, and {limit} is the limit")]
     LimitExceeded {
-        /// The quantity that is too large, for example "value bytes".
+        /// The quantity that is too large, for example "value bytes". Programs decide by these
+        /// names, so none may change.
         what: String,
         limit: u64,
         /// The request's size or count.

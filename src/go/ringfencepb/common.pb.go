@@ -22,7 +22,7 @@
 // |---|---|---|
 // Any call:
 // | INVALID_ARGUMENT | INVALID_ARGUMENT | The request is invalid, and the message says why. Change the request. |
-// | LIMIT_EXCEEDED | INVALID_ARGUMENT | A size or count exceeds "limit". Make it smaller, or split the request. |
+// | LIMIT_EXCEEDED | INVALID_ARGUMENT | The size or count "what" exceeds "limit". Make it smaller, or split the request. |
 // | REQUEST_TOO_LARGE | RESOURCE_EXHAUSTED | The message exceeds "limit" bytes and wasn't read. Split the request. |
 // | OVERLOADED | RESOURCE_EXHAUSTED | The member's queue is full; nothing changed. Retry after "retry_after_ms". |
 // | NO_LEADER | UNAVAILABLE | An election is under way, or no majority is reachable. Retry; a waiting claim keeps its place. |

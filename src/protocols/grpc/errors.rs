@@ -87,7 +87,9 @@ pub fn refused(refusal: Refusal) -> Status {
     let (code, reason) = kind(&refusal);
     let fault = Fault::new(code, reason, message);
     match refusal {
-        Refusal::LimitExceeded { limit, actual, .. } => fault.with("limit", limit).with("actual", actual),
+        Refusal::LimitExceeded { what, limit, actual } => {
+            fault.with("what", what).with("limit", limit).with("actual", actual)
+        }
         Refusal::TtlOutOfRange { min_ms, max_ms, actual_ms } => {
             fault.with("min", min_ms).with("limit", max_ms).with("actual", actual_ms)
         }

@@ -258,13 +258,25 @@ impl From<Error> for Failure {
             Error::Refused { message, .. } => message.clone(),
             other => other.to_string(),
         };
-        Self::new(code, &error.kind().to_uppercase(), message).next(next_step(&error))
+        let failure = Self::new(code, &error.kind().to_uppercase(), message).next(next_step(&error));
+        Self { limit: error.exceeded_limit().map(Box::from), ..failure }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_is_known_by_its_metadata_or_by_an_older_members_message() {
+        let named = [("what".to_owned(), "deleted keys".to_owned())];
+        for (message, metadata) in
+            [("in new words", named.into()), ("deleted keys is 9, and 8 is the limit", [].into())]
+        {
+            let refused = Error::Refused { reason: "LIMIT_EXCEEDED".to_owned(), message: message.to_owned(), metadata };
+            assert_eq!(Failure::from(refused).limit.as_deref(), Some("deleted keys"));
+        }
+    }
 
     #[test]
     fn each_kind_of_error_has_its_exit_code() {

@@ -138,12 +138,21 @@ impl Error {
         match self {
             Error::Refused { reason, .. } if reason == "FORBIDDEN" => age < Duration::from_secs(5),
             // The other limits are counts, such as that of sessions.
-            Error::Refused { reason, message, .. } if reason == "LIMIT_EXCEEDED" => message.contains(" bytes"),
+            _ if let Some(limit) = self.exceeded_limit() => limit.ends_with(" bytes"),
             Error::Refused { reason, .. } => {
                 reason.starts_with("INVALID_") || matches!(reason.as_str(), "TTL_OUT_OF_RANGE" | "REQUEST_TOO_LARGE")
             }
             _ => matches!(self, Error::Protocol { .. } | Error::InvalidArgument { .. } | Error::Closed),
         }
+    }
+
+    /// Names the size or count that a request has exceeded, such as `value bytes` or `sessions`.
+    /// `None` unless the error is the refusal `LIMIT_EXCEEDED`.
+    pub fn exceeded_limit(&self) -> Option<&str> {
+        let Error::Refused { reason, message, metadata } = self else { return None };
+        // Members before 0.5.0 give the name only at the start of the message.
+        let in_message = message.split_once(" is ").map_or(message.as_str(), |(what, _)| what);
+        (reason == "LIMIT_EXCEEDED").then(|| metadata.get("what").map_or(in_message, String::as_str))
     }
 
     /// Returns a short name for the kind of error, such as `unavailable`, `unknown` or `timeout`,

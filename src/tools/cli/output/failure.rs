@@ -14,13 +14,21 @@ pub struct Failure {
     pub message: String,
     /// A hint about what the user can do next.
     pub next: String,
+    /// The name of the cluster's limit that the request has exceeded, if that is the failure.
+    pub limit: Option<Box<str>>,
 }
 
 impl Failure {
     /// Creates a failure with this exit code, stable name and message. The failure gets the default
     /// hint for the exit code.
     pub fn new(code: u8, reason: &str, message: impl Into<String>) -> Self {
-        Self { code, reason: reason.to_owned(), message: message.into(), next: usual_step(code).to_owned() }
+        Self {
+            code,
+            reason: reason.to_owned(),
+            message: message.into(),
+            next: usual_step(code).to_owned(),
+            limit: None,
+        }
     }
 
     /// The command line or the input is wrong.

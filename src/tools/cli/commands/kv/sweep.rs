@@ -27,23 +27,27 @@ const TRIES_MAX: u32 = 50;
 /// A range of keys: start inclusive, end exclusive.
 type Span = (Vec<u8>, Vec<u8>);
 
+/// The cluster's names for the two limits of one deletion.
+const DELETED_KEYS: &str = "deleted keys";
+const PREVIOUS_BYTES: &str = "bytes of previous versions";
+
 /// Whether a sweep can delete a range whose plain deletion failed with this refusal.
 pub fn overcomes(refusal: &Failure, span: &Span, in_parts: bool) -> bool {
     refusal.reason == "KEY_IS_CLAIM"
-        || (exceeds(refusal, "deleted keys") && (in_parts || is_in_tree(span)))
-        || (exceeds(refusal, "previous versions") && in_parts)
+        || (exceeds(refusal, DELETED_KEYS) && (in_parts || is_in_tree(span)))
+        || (exceeds(refusal, PREVIOUS_BYTES) && in_parts)
 }
 
 /// Names `--in-parts` if the cluster refused a range for its size.
 pub fn suggest_parts(failure: Failure) -> Failure {
-    if exceeds(&failure, "deleted keys") || exceeds(&failure, "previous versions") {
+    if exceeds(&failure, DELETED_KEYS) || exceeds(&failure, PREVIOUS_BYTES) {
         return failure.next("add --in-parts to delete the keys in several revisions");
     }
     failure
 }
 
 fn exceeds(refusal: &Failure, limit: &str) -> bool {
-    refusal.reason == "LIMIT_EXCEEDED" && refusal.message.contains(limit)
+    refusal.limit.as_deref() == Some(limit)
 }
 
 fn is_in_tree((from, end): &Span) -> bool {
@@ -72,7 +76,7 @@ pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(
         }
         let result = match context.client.kv().txn(txn).await.map_err(Failure::from) {
             Err(failure) if overcomes(&failure, &span, args.in_parts) && tries < TRIES_MAX => {
-                if exceeds(&failure, "previous versions") {
+                if exceeds(&failure, PREVIOUS_BYTES) {
                     part_keys = part_keys.map(|keys| keys.div_ceil(2));
                 }
                 tries += 1;
