@@ -21,11 +21,8 @@ use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
-use super::{sockets, traffic::InFlight};
+use super::{convert, sockets, traffic::InFlight};
 use crate::{codec, runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::LogId};
-
-/// The message with which a member refuses entries or a snapshot for lack of space.
-pub const DISK_FULL: &str = "the member's disk is full";
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
@@ -140,7 +137,7 @@ impl Answers {
                     Some(Err(status)) => {
                         // This refusal follows all of the member's acknowledgements. After any
                         // other error, some may be lost.
-                        if status.message() == DISK_FULL {
+                        if convert::is_disk_full(&status) {
                             self.in_flight.withdraw_after(self.acknowledged);
                         }
                         Some(Err(status))
@@ -204,7 +201,11 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_full_disk_withdraws_the_notice_of_an_unacknowledged_entry() {
-        assert_eq!(announced_after(Status::resource_exhausted(DISK_FULL)).await, Some(log_id(3, 7)));
+        let released = Status::resource_exhausted("the member's disk is full");
+        assert_eq!(convert::disk_full().message(), released.message(), "leaders before 0.5.0 read this text");
+        for refusal in [released, convert::mark_disk_full(Status::resource_exhausted("in new words"))] {
+            assert_eq!(announced_after(refusal).await, Some(log_id(3, 7)));
+        }
         assert_eq!(announced_after(Status::unavailable("the connection broke")).await, Some(log_id(3, 8)));
     }
 }

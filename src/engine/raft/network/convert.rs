@@ -6,6 +6,7 @@ use openraft::raft::{
 };
 use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligibility, Ineligible, Member, Placement, Ticket};
 use ringfence_proto::{peer as pb, storage};
+use tonic::Status;
 
 use crate::{
     codec::{DecodeError, log_id_from, log_id_to, record_from, record_to, vote_from, vote_to},
@@ -302,6 +303,25 @@ pub fn not_leader_to(leader: Option<u64>) -> pb::NotLeader {
 
 pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
     (message.leader != 0).then_some(message.leader)
+}
+
+/// The metadata that marks a refusal for lack of space.
+const DISK_FULL_KEY: &str = "ringfence-disk-full";
+/// Members before 0.5.0 send and read only this message, so it must not change.
+const DISK_FULL_MESSAGE: &str = "the member's disk is full";
+
+/// The status with which a member refuses entries or a snapshot for lack of space.
+pub fn disk_full() -> Status {
+    mark_disk_full(Status::resource_exhausted(DISK_FULL_MESSAGE))
+}
+
+pub fn mark_disk_full(mut status: Status) -> Status {
+    status.metadata_mut().insert(DISK_FULL_KEY, 1_u32.into());
+    status
+}
+
+pub fn is_disk_full(status: &Status) -> bool {
+    status.metadata().contains_key(DISK_FULL_KEY) || status.message() == DISK_FULL_MESSAGE
 }
 
 #[cfg(test)]

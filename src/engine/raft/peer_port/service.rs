@@ -16,7 +16,6 @@ use crate::{
     leadership::dead_leader::DeadLeaderDetector,
     membership::{comparison::Comparison, parts::Parts, restored::meeting::Meeting},
     network::{
-        append::DISK_FULL,
         confirmations::{ReadIndex, Unconfirmed},
         convert,
     },
@@ -442,7 +441,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 /// Fails unless the disk has space. The status code isn't one that a broken connection causes, so
 /// the caller's retry limiter doesn't slow its retries.
 fn expect_space(has_space: bool) -> Result<(), Status> {
-    if has_space { Ok(()) } else { Err(Status::resource_exhausted(DISK_FULL)) }
+    if has_space { Ok(()) } else { Err(convert::disk_full()) }
 }
 
 fn invalid(error: DecodeError) -> Status {

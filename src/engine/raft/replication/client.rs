@@ -234,7 +234,7 @@ impl Link {
             return Err(Status::failed_precondition("the member has an empty disk, and awaits its readmission"));
         }
         if answer.status.is_some_and(|status| status.disk_full) {
-            return Err(Status::resource_exhausted(append::DISK_FULL));
+            return Err(convert::disk_full());
         }
         Ok(true)
     }

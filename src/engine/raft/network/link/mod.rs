@@ -16,6 +16,8 @@ use ringfence_link::Frames;
 use ringfence_proto::peer as pb;
 use tonic::{Code, Status};
 
+use super::convert::{is_disk_full, mark_disk_full};
+
 use super::MESSAGE_BYTES_MAX;
 
 /// The time without traffic after which a connection is closed. Otherwise a connection to a
@@ -28,10 +30,15 @@ pub const fn frames<Sent, Come>() -> Frames<Sent, Come> {
 
 /// Encodes a status as a link's final message, or as the answer to a failed call.
 pub fn end(status: &Status) -> pb::LinkEnd {
-    pb::LinkEnd { code: i32::from(status.code()), message: status.message().to_owned() }
+    pb::LinkEnd {
+        code: i32::from(status.code()),
+        message: status.message().to_owned(),
+        disk_full: is_disk_full(status),
+    }
 }
 
 /// Decodes a status that [`end`] encoded.
 fn status(end: pb::LinkEnd) -> Status {
-    Status::new(Code::from_i32(end.code), end.message)
+    let status = Status::new(Code::from_i32(end.code), end.message);
+    if end.disk_full { mark_disk_full(status) } else { status }
 }
