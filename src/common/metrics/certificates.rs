@@ -66,7 +66,7 @@ impl Certificates {
 
 pub(crate) fn write(text: &mut Text) {
     let name = "certificate_left_seconds";
-    text.family(name, "gauge", "Time until the certificate of a port expires. New connections are refused after that.");
+    text.family(name, "gauge", "Time until a port's certificate or its CA expires. New connections fail after that.");
     for certificate in CERTIFICATES.now() {
         text.sample(name, &[("port", certificate.port.name())], certificate.left_s());
     }

@@ -39,7 +39,7 @@ static SERVED: Mutex<Vec<Weak<Renewed<ServerConfig>>>> = Mutex::new(Vec::new());
 pub struct Served {
     /// Whether this is the peer port rather than the client port.
     pub among_members: bool,
-    /// The certificate's expiry time.
+    /// When the certificate, an intermediate one or its CA expires.
     pub ends: UnixTime,
 }
 

@@ -38,6 +38,7 @@ pub const HTTP: &[u8] = b"h2";
 pub const HTTP1: &[u8] = b"http/1.1";
 
 mod acceptor;
+mod authorities;
 mod connector;
 mod details;
 mod error;

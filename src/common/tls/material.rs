@@ -9,6 +9,7 @@ use rustls::{
 };
 
 use crate::{
+    authorities,
     details::{Details, date},
     error::TlsError,
     group::{Contents, Group, Source},
@@ -20,8 +21,16 @@ use crate::{
 pub(crate) struct Material {
     pub(crate) identity: Option<Arc<CertifiedKey>>,
     pub(crate) roots: Option<Arc<RootCertStore>>,
-    /// The last second in which this side's certificate and the intermediate ones are all valid.
-    pub(crate) expires: Option<UnixTime>,
+    pub(crate) expires: Option<Expiry>,
+}
+
+/// The first expiry among this side's certificate, the intermediate ones and the CA.
+#[derive(Clone)]
+pub(crate) struct Expiry {
+    /// The last second in which all are valid.
+    pub(crate) at: UnixTime,
+    /// The file that needs renewing.
+    pub(crate) file: String,
 }
 
 impl Material {
@@ -49,7 +58,14 @@ pub(crate) fn make(group: &Group, contents: &Contents) -> Result<Material, TlsEr
     let mut material = Material { identity: None, roots: roots.map(Arc::new), expires: None };
     if let Some((cert, key)) = &group.identity {
         let pair = pair((cert, &contents.cert), (key, &contents.key))?;
-        material.expires = Some(valid_until(cert, &pair.cert, now)?);
+        let mut expiry = Expiry { at: valid_until(cert, &pair.cert, now)?, file: cert.to_string() };
+        if let Some(ca) = &group.ca
+            && let Some(at) = authorities::valid_until(&certificates(ca, &contents.ca)?, &pair.cert, now)
+            && at < expiry.at
+        {
+            expiry = Expiry { at, file: ca.to_string() };
+        }
+        material.expires = Some(expiry);
         if let (Some(host), Some(roots)) = (&group.member, &material.roots) {
             verify_as_member(cert, &pair.cert, host, roots, now)
                 .map_err(|why| TlsError::Refused { file: cert.to_string(), why })?;

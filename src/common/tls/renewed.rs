@@ -17,7 +17,7 @@ use crate::{
     error::TlsError,
     expected::Expected,
     group::{Contents, Group},
-    material::{self, Material},
+    material::{self, Expiry, Material},
     reasons,
 };
 
@@ -48,7 +48,7 @@ struct State<T> {
     current: Arc<T>,
     contents: Contents,
     certificate: Option<CertificateDer<'static>>,
-    expires: Option<UnixTime>,
+    expires: Option<Expiry>,
     /// Flaws for which the other side may refuse this side's certificate.
     lacks: Option<Arc<str>>,
     checked_at: Instant,
@@ -72,7 +72,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             current: Arc::new(make(&material)?),
             contents,
             certificate: material.certificate().cloned(),
-            expires: material.expires,
+            expires: material.expires.clone(),
             lacks: lacks(&group, &material, serves),
             checked_at: Instant::now(),
             broken: None,
@@ -91,9 +91,9 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         &self.group
     }
 
-    /// Returns the expiry time of this side's certificate.
+    /// Returns when this side's certificate, an intermediate one or the CA expires.
     pub(crate) fn expires(&self) -> Option<UnixTime> {
-        self.state.lock().expires
+        self.state.lock().expires.as_ref().map(|expiry| expiry.at)
     }
 
     /// Returns the flaws for which the other side may refuse this side's certificate.
@@ -148,12 +148,13 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         };
         match self.successor(&contents).and_then(|material| Ok(((self.make)(&material)?, material))) {
             Ok((made, material)) => {
-                let (expires, lacks) = (material.expires, lacks(&self.group, &material, self.serves));
+                let expires = material.expires.as_ref().map(|expiry| expiry.at);
+                let lacks = lacks(&self.group, &material, self.serves);
                 let mut state = self.state.lock();
                 state.current = Arc::new(made);
                 state.contents = contents;
                 state.certificate = material.certificate().cloned();
-                state.expires = expires;
+                state.expires = material.expires;
                 state.lacks = lacks;
                 state.broken = None;
                 state.warned = None;
@@ -201,7 +202,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
 
     fn warn_of_expiry(&self) {
         let mut state = self.state.lock();
-        let Some(expires) = state.expires else { return };
+        let Some(Expiry { at: expires, file }) = state.expires.clone() else { return };
         let left = expires.as_secs().saturating_sub(UnixTime::now().as_secs());
         let is_news = left == 0 && !std::mem::replace(&mut state.logged_expiry, true);
         let lately = !is_news && state.warned.is_some_and(|warned| warned.elapsed() < EXPIRY_PAUSE);
@@ -210,7 +211,6 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         }
         state.warned = Some(Instant::now());
         drop(state);
-        let file = self.group.identity.as_ref().map(|(cert, _)| cert.to_string()).unwrap_or_default();
         let at = date(expires);
         if left == 0 {
             tracing::error!(
