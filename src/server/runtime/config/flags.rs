@@ -87,6 +87,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         add_dev(&mut values)?;
     }
     let mut values = given(values, matches, variable)?;
+    values.is_only_checked = matches.get_flag("check-config");
     let given = KEYS.iter().any(|key| values.get(key.name).is_some());
     if !given {
         let nothing = "no configuration: name a file with --config FILE, or experiment with --dev; see --help";

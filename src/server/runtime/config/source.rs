@@ -63,6 +63,8 @@ pub struct Values {
     typed: BTreeMap<&'static str, String>,
     /// The path of the configuration file, if that file contains no settings.
     empty: Option<String>,
+    /// Whether `--check-config` asks, so that no server starts with these values.
+    pub is_only_checked: bool,
 }
 
 impl Values {
