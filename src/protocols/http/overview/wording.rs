@@ -112,7 +112,8 @@ fn advice(problem: &Problem) -> String {
         Problem::DiskStalls => "It doesn't lead until that is over. Check the disk's health, and what else uses it.",
         Problem::SlowSyncs => "Give it a faster disk, or one of its own.",
         Problem::Certificate { .. } => {
-            "Replace the files of the certificate and its key. The member reloads them within seconds."
+            "Replace the files of the certificate and its key, or of its CA if that ends first. The member reloads \
+             them within seconds."
         }
         Problem::Behind { .. } => "It catches up by itself. Don't stop another member before it has.",
         Problem::StateNearlyFull { .. } => {

@@ -84,7 +84,7 @@ fn words(problem: Problem) -> String {
         Problem::Certificate { port, ends_wall_ms, left_ms } => {
             let what = match left_ms {
                 0 => "expired: new connections are refused until it is renewed",
-                _ => "expires soon: renew it",
+                _ => "expires soon: renew it, or its CA if that ends first",
             };
             format!("the certificate of its {port} port, valid until {}, {what}", wall_time(ends_wall_ms))
         }
