@@ -116,6 +116,8 @@ fn a_snapshot_leaves_a_gap_that_another_member_fills() {
     [1000, 5000].into_iter().for_each(|ms| steady.lose(ms));
     let (index, state) = steady.replica.state();
     absent.replica.install(index, state);
+    // A readmission's entry has no time.
+    absent.apply(0, []);
     [&steady, &absent].into_iter().for_each(|member| member.lose(9000));
 
     let alone = losses(&[&absent]);

@@ -48,6 +48,12 @@ struct Log {
 
 impl Observer for Holds {
     fn decided(&self, leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
+        // The entry that readmits a member has no time.
+        if entry.wall_ms == 0 && outcome.changes.is_empty() {
+            return;
+        }
+        let stamped = (entry.wall_ms == 0).then(|| Entry { wall_ms: wall_ms(), ..entry.clone() });
+        let entry = stamped.as_ref().unwrap_or(entry);
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
         log.losses.applied(entry.wall_ms, outcome.revision);
