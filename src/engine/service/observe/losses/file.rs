@@ -40,9 +40,16 @@ pub fn read(directory: &Path) -> Option<Stored> {
     let served = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?.modified().ok()?;
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
-    let mut rest = bytes.strip_prefix(MAGIC)?;
-    let instance = rest.try_get_u64().ok()?;
-    Some(Stored { instance, served, records: std::iter::from_fn(|| next_frame(&mut rest)).collect() })
+    let mut rest = bytes.strip_prefix(MAGIC).unwrap_or_default();
+    let mut stored = Stored { instance: rest.try_get_u64().unwrap_or(0), served, records: Vec::new() };
+    while let Some(records) = next_frame(&mut rest) {
+        stored.records.push(records);
+        if rest.is_empty() {
+            return Some(stored);
+        }
+    }
+    tracing::warn!(file = NAME, "the lock history is damaged; this member keeps only the part before the damage");
+    (!stored.records.is_empty()).then_some(stored)
 }
 
 fn next_frame(rest: &mut &[u8]) -> Option<LockRecords> {

@@ -74,7 +74,8 @@ impl Keeper {
 
     fn log(&self, sums_up: bool) {
         let holds = &self.history.holds;
-        for hold in holds.losses(|intake| std::mem::take(&mut intake.to_log)) {
+        for mut hold in holds.losses(|intake| std::mem::take(&mut intake.to_log)) {
+            record::explain(&mut hold, &self.history.outages.lock());
             tracing::warn!(
                 name = &*String::from_utf8_lossy(&hold.name),
                 token = hold.token,
