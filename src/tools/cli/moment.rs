@@ -21,6 +21,10 @@ pub fn parse(text: &str) -> Result<u64, String> {
 
 fn at(text: &str, now_ms: i64) -> Option<i64> {
     let text = text.to_ascii_lowercase();
+    // As an age, such a number of seconds would be over thirty years.
+    if let Ok(epoch_s @ 1_000_000_000..) = text.trim_start_matches('@').parse::<i64>() {
+        return epoch_s.checked_mul(1000);
+    }
     if let Ok(age) = duration(text.trim_end_matches(" ago")) {
         return Some(now_ms.saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)));
     }
@@ -63,7 +67,7 @@ mod tests {
         let expected = rfc3339("2026-03-01T03:00:00Z");
         let dated =
             ["2026-03-01 03:00", "2026-03-01T03:00:00.000Z", "2026-03-01T04:00+01:00", "2026-02-28 22:00 -0500"];
-        for text in ["22h", "22H ago", "3:00", "03:00:00 UTC"].into_iter().chain(dated) {
+        for text in ["22h", "22H ago", "1772334000", "@1772334000", "3:00", "03:00:00 UTC"].into_iter().chain(dated) {
             assert_eq!(at(text, now_ms), expected, "{text}");
         }
         assert_eq!(at("2026-03-02", now_ms), Some(now_ms - 3_600_000));

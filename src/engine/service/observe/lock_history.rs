@@ -7,7 +7,7 @@ use ringfence_proto::{
     v1::{LockHistoryRequest, LockHistoryResponse, RecordedHold},
 };
 
-pub use super::losses::record::cause;
+pub use super::losses::record::{cause, length_s};
 use super::losses::{
     coverage::Coverage,
     record::{self, Periods},

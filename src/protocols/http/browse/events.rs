@@ -8,7 +8,7 @@ use ringfence_proto::{
 };
 use ringfence_service::{
     history::{MemberChange, MemberEvent, Roster},
-    lock_history::cause,
+    lock_history::{cause, length_s},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -100,10 +100,6 @@ fn of_leader(takeover: &Takeover) -> RecentEvent {
     let rest = super::timeline::gave_way(takeover).map_or(rest, |motive| format!(". Node {motive}"));
     let text = format!("Node {leader} leads{rest}");
     RecentEvent { wall_ms, kind: "leader", text, node: Some(leader), ..RecentEvent::default() }
-}
-
-fn length_s(outage: &Period) -> u64 {
-    outage.to_wall_ms.saturating_sub(outage.from_wall_ms) / 1000
 }
 
 fn of_outage(outage: &Period) -> RecentEvent {

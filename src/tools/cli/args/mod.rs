@@ -132,7 +132,7 @@ pub enum Command {
     Kv(kv::KvCommand),
     /// Follow the changes of keys.
     Watch(watch::WatchArgs),
-    /// Fenced locks: run a command under one, acquire, try, show, list, validate, release.
+    /// Fenced locks: run a command under one, acquire, try, show, list, history, validate, release.
     #[command(subcommand)]
     Lock(lock::LockCommand),
     /// Run a command until it succeeds once, on whichever machine gets there first. Made for cron

@@ -85,16 +85,17 @@ fn table(history: &LockHistoryResponse, with_names: bool) -> String {
         cells
     };
     let outage_line = |outage: &Period| {
-        let seconds = outage.to_wall_ms.saturating_sub(outage.from_wall_ms) / 1000;
+        let seconds = (outage.to_wall_ms / 1000).saturating_sub(outage.from_wall_ms / 1000);
         format!(
             "{}  outage: the cluster committed nothing for {seconds} s\n",
             span(outage.from_wall_ms, outage.to_wall_ms)
         )
     };
-    // A lock's own list needs no outage from before its first hold.
-    let first_wall_ms = history.holds.iter().map(|hold| hold.granted_wall_ms).min();
-    let first_wall_ms = first_wall_ms.filter(|_| !with_names || history.more).unwrap_or(0);
-    let mut outages = history.outages.iter().filter(|outage| outage.to_wall_ms >= first_wall_ms).peekable();
+    let is_shown = |outage: &&Period| {
+        (with_names && !history.more)
+            || history.holds.iter().any(|hold| hold.outage == Some(**outage) || lasts_into(hold, outage))
+    };
+    let mut outages = history.outages.iter().filter(is_shown).peekable();
     let mut lines = String::new();
     for (hold, line) in history.holds.iter().zip(aligned(&[], history.holds.iter().map(row)).lines()) {
         let wall_ms = hold.ended_wall_ms.max(hold.granted_wall_ms);
@@ -105,6 +106,10 @@ fn table(history: &LockHistoryResponse, with_names: bool) -> String {
     }
     lines.extend(outages.map(outage_line));
     lines
+}
+
+fn lasts_into(hold: &RecordedHold, outage: &Period) -> bool {
+    hold.granted_wall_ms <= outage.to_wall_ms && (hold.ended.is_empty() || hold.ended_wall_ms >= outage.from_wall_ms)
 }
 
 /// Says what the list may lack.

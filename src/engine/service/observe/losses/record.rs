@@ -100,6 +100,11 @@ pub fn length_ms(period: &Period) -> u64 {
     period.to_wall_ms.saturating_sub(period.from_wall_ms)
 }
 
+/// The difference of the two times as people see them, in whole seconds.
+pub fn length_s(period: &Period) -> u64 {
+    (period.to_wall_ms / 1000).saturating_sub(period.from_wall_ms / 1000)
+}
+
 /// Whether a holder's own lease can have run out in this outage. Clients renew after a third of the
 /// TTL, and stop their work somewhat before its end.
 pub fn outlasts_lease(outage: &Period, ttl_ms: u64) -> bool {
@@ -119,7 +124,7 @@ pub fn explain(hold: &mut RecordedHold, outages: &Periods) {
 }
 
 fn after(outage: &Period) -> String {
-    format!("after an outage of {} s", length_ms(outage) / 1000)
+    format!("after an outage of {} s", length_s(outage))
 }
 
 /// Says why a hold was lost.

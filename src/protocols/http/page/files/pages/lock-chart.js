@@ -52,7 +52,7 @@ export function lockChart(lock, all, tone) {
   const lanes = [
     { name: "Holder", value: "", kind: "holds", plot: [holds.map((hold) => bar(axis, hold)), losses] },
     { name: "Waiting", value: "", kind: `curve ${tone}`, plot: curve(axis, lengths, number, true) },
-    ...outageLanes(axis, lock.outages),
+    ...outageLanes(axis, lock.outages).map((lane) => ({ ...lane, value: "" })),
   ];
   /** @param {number} wall */
   const notes = (wall) => [

@@ -58,7 +58,7 @@ export function outageLanes(axis, all) {
     return svg`<rect class="down" x="${x}%" width="${width}%" y="8.5" height="9" rx="4.5" />`;
   });
   const total = outages.reduce((sum, outage) => sum + outage.to_wall_ms - outage.from_wall_ms, 0);
-  return outages.length ? [{ name: "Outage", value: duration(total - (total % 1000)), tone: "critical", plot }] : [];
+  return outages.length ? [{ name: "Outage", value: duration(total), tone: "critical", plot }] : [];
 }
 
 /**
