@@ -1,5 +1,6 @@
 //! `ringfence lock history`.
 
+use ringfence_client::{Client, Error};
 use ringfence_proto::v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold};
 use serde_json::Value;
 
@@ -16,13 +17,23 @@ pub async fn run(context: &Context, args: HistoryArgs) -> Done {
     if args.name.as_deref() == Some("") {
         return Err(Failure::usage("the name is empty").next("leave it out to list the lost holds of all locks"));
     }
-    let history = fetch(context, &args).await?;
+    let mut history = fetch(&context.client, &args).await;
+    // During an upgrade, only some members have the call.
+    if matches!(history, Err(Error::Protocol { .. })) {
+        for client in context.endpoints.0.iter().filter_map(|endpoint| context.impatient_at(endpoint.clone())) {
+            if let Ok(found) = fetch(&client, &args).await {
+                history = Ok(found);
+                break;
+            }
+        }
+    }
+    let history = history?;
     context.finish(|| object(&history), || [table(&history, args.name.is_none()), notes(&history).join("\n")].concat())
 }
 
 /// Returns the newest holds, oldest first.
-async fn fetch(context: &Context, args: &HistoryArgs) -> Result<LockHistoryResponse, Failure> {
-    let locks = context.client.locks();
+async fn fetch(client: &Client, args: &HistoryArgs) -> Result<LockHistoryResponse, Error> {
+    let locks = client.locks();
     let after = |holds: &[RecordedHold]| LockHistoryRequest {
         name: args.name.clone().unwrap_or_default().into(),
         lost: args.lost,
