@@ -42,5 +42,6 @@ step_test() {
     [[ ${RINGFENCED-} ]] || build_programs || return
     rm -rf "$work/tested" &&
         scripts/release --strict --programs "$(dirname "${RINGFENCED:-$binaries/ringfenced}")" --out "$work/tested" &&
-        (cd tests/compat/packaging && RELEASE=$work/tested python3 -m unittest --verbose "${arguments[@]}")
+        (cd tests/compat/packaging &&
+            RELEASE=$work/tested PYTHONPATH=$python_path python3 -B -m unittest --verbose "${arguments[@]}")
 }

@@ -14,7 +14,7 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import Cluster, Failed, is_free, plain_environment
+from testbed import Cluster, Failed, is_free, plain_environment
 
 USUAL_PORTS = [7601, 7602, 7603, 7611, 7612, 7613]
 # Bounds on waits. They are long, so that a slow machine fails nothing; what is shown comes sooner.

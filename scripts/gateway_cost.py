@@ -11,7 +11,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import free_port
+from testbed import free_port
 
 CONNECTIONS = 30
 PLAIN_REQUESTS = 60_000

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 
-from cluster import free_port
+from testbed import free_port
 
 CREATE, DELETE, EXISTS, SET_DATA, MULTI, ADD_WATCH, CLOSE = 1, 2, 3, 5, 14, 106, -11
 NO_NODE = -101

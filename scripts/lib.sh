@@ -61,9 +61,9 @@ build_programs() {
     MALLOC_CONF=$rustc_malloc nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
-# The PYTHONPATH of a script that imports `cluster`, the module for ports and local clusters.
+# The PYTHONPATH of a script that imports `testbed`, the package in tests/support.
 # shellcheck disable=SC2034
-python_path=$PWD/scripts:$PWD/tests/compat/languages
+python_path=$PWD/scripts:$PWD/tests/support
 
 # Prints the directory of the programs on PATH, or fails if one of the three is missing.
 installed_programs() {

@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster
+from testbed import Cluster
 
 SPARED = 1
 LOADS = {"put": ["--rate=60", "--value-size=16384"], "lock": ["--rate=20"]}

@@ -10,8 +10,8 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, Failed, free_port, plain_environment
 from service import SERVICES
+from testbed import Cluster, Failed, free_port, plain_environment
 
 HERE = Path(__file__).resolve().parent
 # The other workers take over this long after a worker has died.

@@ -12,10 +12,10 @@ import time
 from pathlib import Path
 
 from board import Board
-from cluster import Failed
 from fleet import WORKERS, Fleet
 from service import SERVICES
 from shop import Shop
+from testbed import Failed
 
 ORDERS = 100
 # The time that a person has to open the page before the orders begin.

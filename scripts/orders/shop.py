@@ -8,10 +8,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from cluster import Failed
 from fleet import MEMBERS, WORKERS, Fleet
 from orders import Call, Order
 from service import SERVICES, hold_file, open_database
+from testbed import Failed
 
 SAGA = "shop/order~saga"
 # Long, so that a slow machine fails nothing.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from cluster import free_ports
+from testbed import free_ports
 
 from .common import Processes, until
 from .etcd import Etcd, client_command, healthy

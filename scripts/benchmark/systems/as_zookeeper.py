@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster import free_ports
+from testbed import free_ports
 
 from .common import Processes, until
 from .zookeeper import asked

@@ -6,7 +6,7 @@ import subprocess
 import time
 import urllib.request
 
-from cluster import free_ports
+from testbed import free_ports
 
 from .common import Processes, until
 from .setting import MACHINE

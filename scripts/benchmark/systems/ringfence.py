@@ -4,7 +4,7 @@ import subprocess
 import time
 from contextlib import suppress
 
-from cluster import Cluster, Failed
+from testbed import Cluster, Failed
 
 from .common import HOME, NotReady, gone, until
 

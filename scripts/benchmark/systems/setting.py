@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from statistics import median
 
-from cluster import free_ports
+from testbed import free_ports
 
 from .common import HOME, NotReady
 

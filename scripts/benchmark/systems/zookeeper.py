@@ -8,7 +8,7 @@ import socket
 import subprocess
 from pathlib import Path
 
-from cluster import free_ports
+from testbed import free_ports
 
 from .common import Processes, until
 from .jars import class_path

@@ -13,8 +13,8 @@ from functools import cache
 import pytest
 
 import ringfence
-from cluster import PATIENCE_S, Cluster, Program
 from support import BINARIES, EXAMPLES
+from testbed import PATIENCE_S, Cluster, Program
 
 
 @pytest.fixture(scope="session")

@@ -18,8 +18,8 @@ import pymysql
 import sqlalchemy
 import sqlalchemy.orm
 
-from cluster import PATIENCE_S
 from support import BINARIES, until
+from testbed import PATIENCE_S
 
 LEVELS = ["READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 DRIVERS = {

@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 
 import ringfence
-from cluster import Cluster
+from testbed import Cluster
 
 ROUNDS = 5
 WAIT_S = 10

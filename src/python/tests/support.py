@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster import PATIENCE_S
+from testbed import PATIENCE_S
 
 BINARIES = Path(os.environ["RINGFENCED"]).parent
 EXAMPLES = Path(os.environ["PACKAGES_DIRECTORY"]) / "examples"

@@ -10,10 +10,10 @@ from contextlib import aclosing, asynccontextmanager, suppress
 import pytest
 import uvloop
 
-from cluster import PATIENCE_S
 from ringfence import aio
 from ringfence.testing import Server
 from support import LONG_TTL
+from testbed import PATIENCE_S
 
 # Seconds in which the package would repeat a cancellation several times.
 CLEAN_UP = 0.2

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from cluster import PATIENCE_S
 from support import (
     EXAMPLES,
     HAS_NODE,
@@ -17,6 +16,7 @@ from support import (
     succeeds,
     until,
 )
+from testbed import PATIENCE_S
 
 # The examples that end by themselves, each with the start of its output.
 SHORT = {

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import ringfence
-from cluster import PATIENCE_S, reserve_port
 from support import EXAMPLES, HAS_NODE, NODE_APPLICATION, claims, succeeds, until
+from testbed import PATIENCE_S, reserve_port
 
 CANDIDATES = ["api", "schedule", *["worker"] * HAS_NODE]
 SERVERS = ["web", *["server"] * HAS_NODE]

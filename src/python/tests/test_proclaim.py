@@ -11,8 +11,8 @@ import pytest
 
 import ringfence
 import ringfence.aio
-from cluster import PATIENCE_S
 from support import BINARIES, LONG_TTL, until
+from testbed import PATIENCE_S
 
 DELAYED = b"the delayed value"
 

@@ -5,9 +5,9 @@ import socket
 import subprocess
 from pathlib import Path
 
-from cluster import reserve_port
-from drivers import Stage, same
-from members import Members, until
+from drivers import Stage
+from testbed import reserve_port, same, until
+from testbed.members import Members
 from workshop import need
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/proxies.md"

@@ -7,8 +7,8 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from members import output
 from page import languages
+from testbed import output
 from workshop import Workshop, need
 
 HERE = Path(__file__).resolve().parent

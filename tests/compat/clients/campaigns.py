@@ -3,10 +3,9 @@
 import re
 from pathlib import Path
 
-from cluster import PATIENCE_S
-from drivers import Driver, Stage, same
-from members import until
+from drivers import Driver, Stage
 from scenarios import BOTH, rule
+from testbed import PATIENCE_S, same, until
 
 # The timeout and inner TTL for work that an outage must end.
 SHORT_MS = 3000

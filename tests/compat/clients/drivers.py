@@ -43,18 +43,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cluster import PATIENCE_S, Failed
-from members import Members, until
+from testbed import PATIENCE_S, Failed, same, until
+from testbed.members import Members
 
 # No lease of this length runs out, so only the client can remove such a claim.
 LONG_TTL = 1_800_000
 # Starting programs keep the processors busy, which would starve the leases of running scenarios.
 STARTING = threading.Lock()
-
-
-def same(what: str, found: object, wanted: object) -> None:
-    if found != wanted:
-        raise Failed(f"{what}: found {found!r}, wanted {wanted!r}")
 
 
 def varint(number: int) -> bytes:

@@ -22,11 +22,11 @@ from collections import Counter
 
 import builds
 import periods
-from cluster import PATIENCE_S
-from drivers import Stage, same
-from members import Members, until
-from proxy import Proxy
+from drivers import Stage
 from sql import Database
+from testbed import PATIENCE_S, same, until
+from testbed.members import Members
+from testbed.proxy import Proxy
 
 CLIENTS = ["go", "java", "python", "node", "rust"]
 FAULTS = list(itertools.product(["kill", "pause", "cut"], ["candidate", "member"]))

@@ -9,9 +9,9 @@ from typing import Any
 
 import builds
 from balancers import begin_behind
-from cluster import Failed
-from drivers import Stage, same
-from members import Members
+from drivers import Stage
+from testbed import Failed, same
+from testbed.members import Members
 
 PROGRAMS, NAME = 9, "shared"
 # The longest time between two holds. A majority runs all the time.

@@ -10,9 +10,9 @@ from pathlib import Path
 import builds
 import services
 from builds import HERE, QUICK_JVM, ROOT, WORK
-from drivers import Stage, same
-from members import output, until
+from drivers import Stage
 from page import FENCED
+from testbed import output, same, until
 from workshop import Workshop
 
 GO, JAVA = ROOT / "src/go", ROOT / "src/java"

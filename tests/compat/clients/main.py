@@ -20,10 +20,9 @@ import holders
 import libraries
 import settings
 import storm
-from cluster import Failed
-from drivers import Stage, same
-from members import output
+from drivers import Stage
 from scenarios import SCENARIOS
+from testbed import Failed, output, same
 from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]

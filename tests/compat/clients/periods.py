@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from drivers import same
+from testbed import same
 
 
 class Step(NamedTuple):

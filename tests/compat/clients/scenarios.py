@@ -14,9 +14,9 @@ from collections.abc import Callable
 from functools import partial
 
 from balancers import begin_behind, hidden_cluster
-from cluster import PATIENCE_S
-from drivers import Driver, Stage, same, varint
-from members import Members, until
+from drivers import Driver, Stage, varint
+from testbed import PATIENCE_S, same, until
+from testbed.members import Members
 
 SCENARIOS: dict[str, Callable[[Stage], None]] = {}
 # A lock, and a leadership.

@@ -4,9 +4,9 @@ import http.client
 import re
 import subprocess
 
-from cluster import PATIENCE_S, reserve_port
-from drivers import Stage, same
-from members import Members, until
+from drivers import Stage
+from testbed import PATIENCE_S, reserve_port, same, until
+from testbed.members import Members
 
 LEADER, STANDBY, DEAD = (200, "leader"), (200, "standby"), (503, "dead")
 

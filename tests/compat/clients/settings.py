@@ -7,7 +7,8 @@ from functools import partial
 
 import builds
 from drivers import Stage
-from members import Members, output, until
+from testbed import output, until
+from testbed.members import Members
 
 
 def mistakes(stage: Stage) -> list[tuple[str, dict[str, str]]]:

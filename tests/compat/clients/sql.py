@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from builds import ROOT
-from cluster import reserve_port
 from drivers import Stage
-from members import output, until
+from testbed import output, reserve_port, until
 from workshop import Unavailable
 
 

@@ -11,9 +11,9 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass, field
 
 import builds
-from cluster import Failed
 from storm_cluster import SERVERS, TXN_KEYS, Cluster, chunks, put, txn
 from storm_holder import OTHERS, Holder
+from testbed import Failed
 from workshop import Broken, Unavailable, Workshop
 
 LOCKS, WATCHES, KEYS, WRITES = 20_000, 10_000, 1_000_000, 100_000

@@ -12,8 +12,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from cluster import PATIENCE_S, reserve_port
-from members import Members, until
+from testbed import PATIENCE_S, reserve_port, until
+from testbed.etcd import EtcdMembers
+from testbed.members import Members
 
 # The most operations in a transaction's branch.
 TXN_KEYS = 128
@@ -66,24 +67,6 @@ class Gateway:
             body += self.answers.read(size + 2)[:size]
         self.answers.readline()
         return body
-
-
-class EtcdMembers(Members):
-    """The `etcd` on PATH with its default settings, for the benchmark."""
-
-    def command(self, member: int) -> list[str]:
-        founders = ",".join(f"n{one}=http://{self.peers[one]}" for one in self.all)
-        client, peer = f"http://127.0.0.1:{self.ports[member]}", f"http://{self.peers[member]}"
-        flags = (
-            f"--name=n{member} --initial-cluster={founders} --log-level=error "
-            f"--listen-client-urls={client} --advertise-client-urls={client} "
-            f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
-        )
-        return ["etcd", *flags.split(), f"--data-dir={self.data(member)}"]
-
-    def until_caught_up(self, member: int) -> None:
-        """etcd's readiness includes a fresh read."""
-        until("the member is back", lambda: self.request(member, "GET", "/readyz")[0] == 200)
 
 
 SERVERS = {"ringfence": Members, "etcd": EtcdMembers}

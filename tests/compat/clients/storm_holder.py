@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
-from cluster import PATIENCE_S, Failed
 from storm_cluster import TXN_KEYS, Cluster, chunks
+from testbed import PATIENCE_S, Failed
 
 # A holder begins this many locks or watches at once.
 JOBS_AT_ONCE = 100

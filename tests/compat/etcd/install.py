@@ -5,7 +5,7 @@ from pathlib import Path
 
 import builds
 from builds import QUICK_JVM, ROOT
-from members import output
+from testbed import output
 from workshop import Workshop, need
 
 HERE = Path(__file__).resolve().parent

@@ -7,10 +7,8 @@ import builds
 import libraries
 from builds import QUICK_JVM, ROOT
 from check import TOOLS
-from cluster import Failed
-from drivers import same
 from install import HERE, NODE_PACKAGES, NPM_INSTALL, once
-from members import output
+from testbed import Failed, output, same
 from workshop import Broken, Unavailable, need, skip
 
 NODE_TOOLS = "eslint@10.17.0 @eslint/js@10.0.1 globals@17.15.0 prettier@3.10.3 typescript@7.1.2"

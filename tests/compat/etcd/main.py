@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import random_calls
 import stock_clients
-from cluster import Failed
+from testbed import Failed
 from workshop import Broken, Unavailable, skip
 
 

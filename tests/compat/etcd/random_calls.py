@@ -11,9 +11,9 @@ from pathlib import Path
 
 import install
 from builds import ROOT
-from cluster import Failed, reserve_port
-from members import Members
-from storm_cluster import EtcdMembers
+from testbed import Failed, reserve_port
+from testbed.etcd import EtcdMembers
+from testbed.members import Members
 
 SEEDS_PER_PAIR = 1_000_000
 # Go's collector would otherwise take much of the time, on such small heaps.

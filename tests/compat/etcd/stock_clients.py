@@ -21,10 +21,8 @@ from pathlib import Path
 from typing import Any
 
 import install
-from cluster import Cluster, Failed, Program
-from drivers import same
-from members import until
 from storm_cluster import SERVERS, Gateway, Json, encoded
+from testbed import Cluster, Failed, Program, same, until
 
 # Node and jetcd renew after a third of it. The rest outlasts any condition.
 TTL_S = 150

@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster import PATIENCE_S, Cluster, Failed, Program
+from testbed import PATIENCE_S, Cluster, Failed, Program
 
 EACH = 100
 GROUP = "test.example.com"

@@ -15,8 +15,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import Cluster, Failed, Program
 from page import Language, languages, over_http
+from testbed import Cluster, Failed, Program
 from workshop import Broken, Unavailable, Workshop, skip
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Callable
 
 import install
-from servers import Members, Proxy, ask, expect, succeeds, until
+from servers import Members, Proxy, ask
+from testbed import expect, succeeds, until
 
 
 def owners(members: Members, first: str, fail_over: Callable[[], str]) -> int:

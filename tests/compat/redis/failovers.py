@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 
 import install
-from servers import Members, expect, succeeds
+from servers import Members
+from testbed import expect, succeeds
 
 # Jedis; and Lettuce, ioredis and redis-py, each in two ways.
 CLIENTS = 7

@@ -8,7 +8,8 @@ from collections import Counter
 from statistics import median
 
 import install
-from servers import Members, ask, expect, succeeds
+from servers import Members, ask
+from testbed import expect, succeeds
 
 SECONDS = 10
 RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"

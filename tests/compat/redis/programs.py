@@ -19,12 +19,12 @@ from pathlib import Path
 from typing import Callable
 
 import install
-from cluster import Failed, Program
 from demo import demo
 from failovers import readers, roles, sentinels
 from install import HERE, HOME
 from measures import contention, rate
-from servers import Members, Proxy, ask, expect, succeeds
+from servers import Members, Proxy, ask
+from testbed import Failed, Program, expect, succeeds
 from workshop import Broken, Unavailable, need, skip
 
 

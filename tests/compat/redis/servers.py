@@ -5,14 +5,12 @@ from __future__ import annotations
 import itertools
 import shlex
 import socket
-import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Thread
-from typing import Callable
 
 import install
-from cluster import PATIENCE_S, Cluster, Failed, Program, reserve_port
+from testbed import Cluster, Program, reserve_port, until
 
 # With the defaults, a busy machine causes elections that no test has asked for.
 SETTINGS = "election_timeout_ms_min = 1500\nelection_timeout_ms_max = 2000\n"
@@ -92,21 +90,3 @@ def ask(address: str, line: str) -> str:
     with connect(address) as server:
         server.sendall(f"{line}\r\n".encode())
         return server.recv(65536).decode().strip()
-
-
-def succeeds(program: Program) -> None:
-    if program.ended():
-        raise Failed(program.end())
-
-
-def expect(actual: object, wanted: object) -> None:
-    if actual != wanted:
-        raise Failed(f"expected {wanted!r}, got {actual!r}")
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"timed out waiting until {what}")
-        time.sleep(0.05)

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import shlex
-import time
 from pathlib import Path
-from typing import Callable
 
-from cluster import PATIENCE_S, Cluster, Failed, Program
 from install import QUICK_JVM
+from testbed import Cluster, Program
 
 
 class Ensemble(Cluster):
@@ -43,21 +41,3 @@ class Ensemble(Cluster):
 def java(classes: str, *words: str) -> list[str]:
     logging = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
     return ["java", *QUICK_JVM, logging, "-cp", classes, *words]
-
-
-def succeeds(program: Program) -> None:
-    if program.ended():
-        raise Failed(program.end())
-
-
-def expect(actual: object, wanted: object) -> None:
-    if actual != wanted:
-        raise Failed(f"expected {wanted!r}, got {actual!r}")
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"timed out waiting until {what}")
-        time.sleep(0.2)

@@ -21,8 +21,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
-from cluster import PATIENCE_S
-from ensemble import expect, until
+from testbed import PATIENCE_S, expect, until
 
 TOOL = [sys.argv[1], "--json", "--timeout", "60s"]
 LOGIN = ("--from-user", "alice", "--from-password-file", "password")

@@ -14,9 +14,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import install
-from cluster import PATIENCE_S, Failed, Program, reserve_port
-from ensemble import Ensemble, expect, java, succeeds, until
+from ensemble import Ensemble, java
 from install import HERE, HOME
+from testbed import PATIENCE_S, Failed, Program, expect, reserve_port, succeeds, until
 from workshop import Broken, Unavailable, need, skip
 
 KAZOO = "kazoo==2.11.0"

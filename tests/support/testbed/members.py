@@ -1,5 +1,7 @@
 """Real members behind a proxy, and an operator who reaches them directly."""
 
+from __future__ import annotations
+
 import http.client
 import json
 import os
@@ -9,35 +11,16 @@ import ssl
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-from cluster import PATIENCE_S, Failed, reserve_port
-from proxy import Proxy
+from .checks import PATIENCE_S, Failed, until
+from .ports import reserve_port
+from .programs import output
+from .proxy import Proxy
 
-T = TypeVar("T")
 OUTCOME_UNKNOWN = 499
-
-
-def until(what: str, probe: Callable[[], T | None]) -> T:
-    """Waits for a true result."""
-    begun = time.monotonic()
-    while not (result := probe()):
-        if time.monotonic() - begun > PATIENCE_S:
-            raise Failed(f"waited in vain until {what}")
-        time.sleep(0.1)
-    return result
-
-
-def output(*command: str | Path, **options: Any) -> str:
-    done = subprocess.run(
-        command, capture_output=True, text=True, check=False, timeout=1800, **options
-    )
-    if done.returncode:
-        raise Failed(f"{' '.join(map(str, command))[:300]}:\n{(done.stdout + done.stderr)[-8000:]}")
-    return str(done.stdout)
 
 
 class Members:

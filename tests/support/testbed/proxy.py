@@ -1,5 +1,7 @@
 """The network between clients and members, with faults on demand."""
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import threading

@@ -1,0 +1,36 @@
+"""Shared by the Python of `scripts` and `tests`. It needs Python 3.9, and no other package.
+
+| To | Use |
+|---|---|
+| Wait for a condition, or compare a result | `until`, `expect`, `same` |
+| Get a port | `reserve_port`, `free_port` |
+| Run a program | `output`, or `Program` in the background |
+| Start the local cluster that users get from `ringfence-cluster` | `Cluster` |
+| Choose each member's flags, addresses and signals | `members.Members`, `etcd.EtcdMembers` |
+| Delay, narrow, break or balance connections | `proxy.Proxy` |
+
+Import the last three classes from their modules. They load asyncio and ssl, which the demos don't
+need. `python_path` in scripts/lib.sh puts this package on the path.
+"""
+
+from .checks import PATIENCE_S, Failed, expect, same, until
+from .cluster import Cluster
+from .ports import free_port, free_ports, is_free, reserve_port
+from .programs import Program, output, plain_environment, succeeds
+
+__all__ = [
+    "PATIENCE_S",
+    "Cluster",
+    "Failed",
+    "Program",
+    "expect",
+    "free_port",
+    "free_ports",
+    "is_free",
+    "output",
+    "plain_environment",
+    "reserve_port",
+    "same",
+    "succeeds",
+    "until",
+]
