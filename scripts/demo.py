@@ -12,13 +12,16 @@ import sys
 import tempfile
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
+import testbed
 from testbed import Cluster, Failed, is_free, plain_environment
 
 USUAL_PORTS = [7601, 7602, 7603, 7611, 7612, 7613]
 # Bounds on waits. They are long, so that a slow machine fails nothing; what is shown comes sooner.
 PATIENCE_S = 60
+until = partial(testbed.until, pause_s=0.05, patience_s=PATIENCE_S)
 # A lock whose holder died is free again after this; the demo's holders live.
 TTL = "10s"
 
@@ -45,17 +48,6 @@ def check(holds, text):
     if not holds:
         raise Failed(text)
     print(f"  {GREEN}✓{PLAIN} {text}", flush=True)
-
-
-def until(what, look):
-    """Looks until there is something to see, and gives it back."""
-    begun = time.monotonic()
-    while time.monotonic() - begun < PATIENCE_S:
-        seen = look()
-        if seen:
-            return seen
-        time.sleep(0.05)
-    raise Failed(f"{what}: not within {PATIENCE_S} s")
 
 
 class Background:

@@ -11,7 +11,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from testbed import free_port
+from testbed import free_port, is_listening, until
 
 CONNECTIONS = 30
 PLAIN_REQUESTS = 60_000
@@ -34,12 +34,10 @@ def start(stack: ExitStack, port: int, *command: str) -> int:
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     stack.callback(process.wait)
     stack.callback(process.kill)
-    while process.poll() is None:
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) == 0:
-                return process.pid
-        time.sleep(0.1)
-    raise SystemExit(f"{command[0]} didn't start")
+    until(f"{command[0]} listens", lambda: process.poll() is not None or is_listening(port))
+    if process.returncode is not None:
+        raise SystemExit(f"{command[0]} didn't start")
+    return process.pid
 
 
 def send(ports: list[int], path: str, consumers: list[int]) -> list[int]:

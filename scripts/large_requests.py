@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 
-from testbed import free_port
+from testbed import free_port, until
 
 CREATE, DELETE, EXISTS, SET_DATA, MULTI, ADD_WATCH, CLOSE = 1, 2, 3, 5, 14, 106, -11
 NO_NODE = -101
@@ -91,8 +91,8 @@ class Client:
         """Closes the session, and waits until its nodes are gone."""
         observer = Client(self.socket.getpeername()[1])
         self.run((CLOSE, b""))
-        while observer.call((EXISTS, text(last_ephemeral) + b"\0")) != NO_NODE:
-            time.sleep(0.01)
+        exists = (EXISTS, text(last_ephemeral) + b"\0")
+        until("its nodes are gone", lambda: observer.call(exists) == NO_NODE, pause_s=0.01)
 
 
 def write_until_told(port: int, pipe: Connection) -> None:
@@ -163,6 +163,14 @@ def largest_session(port: int) -> None:
         client.close(f"/{EPHEMERALS_MAX - 1}")
 
 
+def serves(port: int) -> bool:
+    try:
+        Client(port)
+    except OSError:
+        return False
+    return True
+
+
 def on_new_server(server: str, case: Callable[[int], None]) -> None:
     port = free_port()
     ports = {"zookeeper": port, "client": free_port(), "peer": free_port()}
@@ -171,12 +179,7 @@ def on_new_server(server: str, case: Callable[[int], None]) -> None:
         command = [server, "--dev", f"--data-dir={directory}/data", *flags]
         process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            while process.poll() is None:
-                try:
-                    Client(port)
-                    break
-                except OSError:
-                    time.sleep(0.1)
+            until("the server serves", lambda: process.poll() is not None or serves(port))
             case(port)
         finally:
             process.kill()

@@ -2,11 +2,11 @@
 
 import os
 import shutil
-import time
 from pathlib import Path
 
 import pytest
 
+import testbed
 from testbed import PATIENCE_S
 
 BINARIES = Path(os.environ["RINGFENCED"]).parent
@@ -20,11 +20,7 @@ needs_node = pytest.mark.skipif(not HAS_NODE, reason="Node isn't installed")
 
 
 def until(condition, pause=0.02):
-    end = time.monotonic() + PATIENCE_S
-    while not (result := condition()):
-        assert time.monotonic() < end, "the condition never held"
-        time.sleep(pause)
-    return result
+    return testbed.until("the condition holds", condition, pause_s=pause)
 
 
 def claims(client, name):

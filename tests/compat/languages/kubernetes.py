@@ -18,10 +18,11 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from testbed import PATIENCE_S, Cluster, Failed, Program
+from testbed import Cluster, Failed, Program, until
 
 EACH = 100
 GROUP = "test.example.com"
@@ -129,14 +130,17 @@ class Api:
 
     def until(self, method: str, path: str, wanted: set[int], body: Any = None) -> tuple[int, Any]:
         """Asks again until it answers with one of these, as a controller does."""
-        begun, status, said = time.monotonic(), 0, None
-        while time.monotonic() - begun < PATIENCE_S:
+        status, said = 0, None
+
+        def is_settled() -> bool:
+            nonlocal status, said
             status, said = self.ask(method, path, body)
-            if status in wanted:
-                return status, said
-            if self.program.process.poll() is not None:
-                break
-            time.sleep(0.2)
+            return status in wanted or self.program.process.poll() is not None
+
+        with suppress(Failed):
+            until(f"{path} answers", is_settled, pause_s=0.2)
+        if status in wanted:
+            return status, said
         raise Failed(f"{method} {path}: {status} {said}\n{self.program.end()}")
 
 
@@ -197,9 +201,8 @@ class Informer(threading.Thread):
         _, found = self.api.until("GET", self.kind.path, {200})
         objects = {item["metadata"]["name"]: item for item in found["items"]}
         revisions = {name: int(item["metadata"]["resourceVersion"]) for name, item in objects.items()}
-        begun = time.monotonic()
-        while self.known != revisions and time.monotonic() - begun < PATIENCE_S:
-            time.sleep(0.1)
+        with suppress(Failed):
+            until("the client knows all objects", lambda: self.known == revisions)
         if self.known != revisions or self.wrong:
             raise Failed(f"the client that watches knows {self.known} instead of {revisions}; {self.wrong}")
         return objects

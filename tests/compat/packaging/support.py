@@ -9,11 +9,12 @@ import shlex
 import signal
 import subprocess
 import tempfile
-import time
 import unittest
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+from testbed import Failed, until
 
 ROOT = Path(__file__).resolve().parents[3]
 RELEASE = Path(os.environ["RELEASE"])
@@ -57,11 +58,7 @@ def refusal(*command: str | Path, **options: Any) -> str:
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"waited in vain for {what}")
-        time.sleep(0.1)
+    until(what, condition, patience_s=PATIENCE_S)
 
 
 def network() -> str:
@@ -109,8 +106,8 @@ class Process:
         try:
             wait_for(what, lambda: self.child.poll() is not None or condition())
             if self.child.returncode is not None:
-                raise AssertionError(f"it exited with {self.child.returncode} before {what}")
-        except AssertionError as error:
+                raise Failed(f"it exited with {self.child.returncode} before {what}")
+        except Failed as error:
             raise AssertionError(f"{error}:\n{self.output()[-4000:]}") from None
 
     def says(self, words: str) -> None:

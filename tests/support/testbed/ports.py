@@ -34,3 +34,8 @@ def is_free(port: int) -> bool:
     except OSError:
         return False
     return True
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
