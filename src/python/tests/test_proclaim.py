@@ -1,20 +1,18 @@
 """A proclamation that the network delays doesn't overwrite a later one."""
 
 import asyncio
-import queue
-import socket
-import socketserver
-import threading
-from contextlib import suppress
+from collections import defaultdict
+from contextlib import ExitStack, suppress
 
 import pytest
 
 import ringfence
 import ringfence.aio
 from support import BINARIES, LONG_TTL, until
-from testbed import PATIENCE_S
+from testbed import reserve_port
+from testbed.proxy import Proxy
 
-DELAYED = b"the delayed value"
+DELAYED = "the delayed value"
 
 
 def finished_calls(received):
@@ -26,55 +24,49 @@ def finished_calls(received):
     return count
 
 
-class Relay(socketserver.BaseRequestHandler):
-    """Keeps the first request with `DELAYED` back, and breaks its client's connection."""
+class Relay(Proxy):
+    """Counts a request as trapped until the member has answered it."""
 
-    def handle(self):
-        received = bytearray()
+    def __init__(self, port):
+        self.received = defaultdict(bytearray)
+        super().__init__([port])
 
-        def answer():
-            with suppress(OSError):
-                while chunk := member.recv(65536):
-                    received.extend(chunk)
-                    with suppress(OSError):
-                        self.request.sendall(chunk)
-
-        member = socket.create_connection(self.server.member)
-        threading.Thread(target=answer, daemon=True).start()
+    async def send(self, to, data):
+        self.received[to] += data
         with suppress(OSError):
-            while chunk := self.request.recv(65536):
-                if DELAYED in chunk and self.server.first.acquire(blocking=False):
-                    return self.server.kept.put((member, chunk, received))
-                member.sendall(chunk)
-        member.close()
+            await super().send(to, data)
+
+    async def deliver_late(self, request, member, client):
+        received = self.received[client]
+        before = finished_calls(received)
+        member.write(request)
+        await asyncio.to_thread(until, lambda: finished_calls(received) > before)
 
 
 @pytest.fixture
 def relay(start):
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
-        relay.daemon_threads, relay.first, relay.kept = True, threading.Lock(), queue.Queue()
-        relay.endpoint = f"127.0.0.1:{relay.server_address[1]}"
-        options = ["--dev", "--client-listen", "127.0.0.1:0", "--client-address", relay.endpoint]
-        server = start(BINARIES / "ringfenced", *options)
-        relay.member = tuple(server.until("ringfenced is ready on").split()[0].split(":"))
-        threading.Thread(target=relay.serve_forever, args=[0.05], daemon=True).start()
+    with ExitStack() as cleanups:
+        port = reserve_port(cleanups)
+        relay = Relay(port)
+        cleanups.callback(relay.close)
+        addresses = [f"--client-listen=127.0.0.1:{port}", f"--client-address={relay.addresses[0]}"]
+        server = start(BINARIES / "ringfenced", "--dev", *addresses)
+        server.until("ringfenced is ready on")
         yield relay
-        relay.shutdown()
-        server.process.terminate()
-        server.ended()
+    server.process.terminate()
+    server.ended()
 
 
 def test_a_delayed_attempt_changes_nothing(relay):
-    with ringfence.Client(relay.endpoint, timeout=LONG_TTL) as client:
+    relay.trap(DELAYED)
+    with ringfence.Client(relay.addresses[0], timeout=LONG_TTL) as client:
         election = client.election("boss")
         for term in election.lead(ttl=LONG_TTL):
             term.proclaim(DELAYED)
             term.proclaim("later")
-            member, request, received = relay.kept.get(timeout=PATIENCE_S)
-            with member:
-                before = finished_calls(received)
-                member.sendall(request)
-                until(lambda before=before, received=received: finished_calls(received) > before)
+            assert relay.trapped == 1
+            relay.deliver_trapped()
+            until(lambda: not relay.trapped)
             assert election.leader().value == b"later"
             break
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Callable
 
 import install
-from servers import Members, Proxy, ask
-from testbed import expect, succeeds, until
+from servers import Members, ask
+from testbed import expect, port_of, succeeds, until
+from testbed.proxy import Proxy
 
 
 def owners(members: Members, first: str, fail_over: Callable[[], str]) -> int:
@@ -27,10 +28,10 @@ def on_redis(members: Members) -> int:
     print("Redis, with a replica and a sync for every write")
     durable = ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"]
     server, primary = members.run_redis("primary", *durable)
-    link = Proxy([primary])
-    _, replica = members.run_redis("replica", "--replicaof", *link.address.split(":"))
+    link = Proxy([port_of(primary)])
+    _, replica = members.run_redis("replica", "--replicaof", *link.addresses[0].split(":"))
     until("the replica follows", lambda: "link_status:up" in ask(replica, "INFO replication"))
-    link.cut()
+    link.close()
     print("  The replica falls behind.")
 
     def fail_over() -> str:

@@ -23,8 +23,9 @@ from demo import demo
 from failovers import readers, roles, sentinels
 from install import HERE, HOME
 from measures import contention, rate
-from servers import Members, Proxy, ask
-from testbed import Failed, Program, expect, succeeds
+from servers import Members, ask
+from testbed import Failed, Program, expect, port_of, succeeds
+from testbed.proxy import Proxy
 from workshop import Broken, Unavailable, need, skip
 
 
@@ -45,7 +46,8 @@ LIBRARIES: dict[str, Callable[[], list[str]]] = {
 
 def libraries(commands: dict[str, list[str]], members: Members) -> None:
     addresses = members.addresses()
-    arguments = Proxy(addresses).address, ",".join(addresses)
+    proxy = Proxy([port_of(address) for address in addresses], balances=True)
+    arguments = proxy.addresses[0], ",".join(addresses)
     programs = [members.run(name, *command, *arguments) for name, command in commands.items()]
     for program in programs:
         program.until("ready")

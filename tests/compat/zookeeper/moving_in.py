@@ -6,7 +6,6 @@ Arguments: the `ringfence` program, ZooKeeper's port, and the cluster's ZooKeepe
 from __future__ import annotations
 
 import json
-import socket
 import struct
 import subprocess
 import sys
@@ -22,6 +21,7 @@ from kazoo.exceptions import NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from testbed import PATIENCE_S, expect, until
+from testbed.proxy import Proxy
 
 TOOL = [sys.argv[1], "--json", "--timeout", "60s"]
 LOGIN = ("--from-user", "alice", "--from-password-file", "password")
@@ -29,37 +29,11 @@ ALICE = make_digest_acl("alice", "wonderland", all=True)
 ADD_WATCH, UNIMPLEMENTED = struct.pack(">i", 106), -6
 
 
-class Proxy:
-    """Cuts the import's connections on demand, and can refuse addWatch as ZooKeeper 3.5 does."""
-
-    def __init__(self) -> None:
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        self.clients: list[socket.socket] = []
-        self.is_old = False
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        while True:
-            client, _ = self.listener.accept()
-            server = socket.create_connection(("127.0.0.1", int(sys.argv[2])))
-            self.clients.append(client)
-            for ends in ((client, server), (server, client)):
-                threading.Thread(target=self.forward, args=ends, daemon=True).start()
-
-    def forward(self, sender: socket.socket, receiver: socket.socket) -> None:
-        with suppress(OSError):
-            while data := sender.recv(1 << 16):
-                if self.is_old and sender in self.clients and data[8:12] == ADD_WATCH:
-                    sender.sendall(struct.pack(">i4sqi", 16, data[4:8], 0, UNIMPLEMENTED))
-                    break
-                receiver.sendall(data)
-            receiver.shutdown(socket.SHUT_RDWR)
-
-    def cut(self) -> None:
-        for client in self.clients:
-            with suppress(OSError):
-                client.shutdown(socket.SHUT_RDWR)
+def refuse_add_watch(request: bytes) -> bytes | None:
+    """Answers as ZooKeeper 3.5 does."""
+    if request[8:12] != ADD_WATCH:
+        return None
+    return struct.pack(">i4sqi", 16, request[4:8], 0, UNIMPLEMENTED)
 
 
 def connect(hosts: str, last_zxid: int = 0) -> Any:
@@ -139,28 +113,28 @@ def moves_while_written(old: Any, new: Any, proxy: Proxy) -> None:
     old.create("/app/größe", bytes(range(256)) * 3000)
     old.create("/app/secret", b"s", [ALICE, make_acl("ip", "10.0.0.0/8", read=True)])
     old.create("/app/alive", ephemeral=True)
-    with following(proxy.address):
+    with following(proxy.addresses[0]):
         with writing(old):
             reported("followed")
-            proxy.cut()
+            proxy.disconnect()
             reported("copied", 2)
             old.set("/app/secret", b"changed")
         until("the events are copied", lambda: is_copied(old, new))
-        proxy.is_old = True
-        proxy.cut()
+        proxy.refusal = refuse_add_watch
+        proxy.disconnect()
         reported("copied", 3)
         old.set_acls("/app/null", [ALICE])
         old.delete("/app/größe")
         until("a comparison finds the changes", lambda: is_copied(old, new))
-        expect(switch(f"{proxy.address}/app")[-1]["error"], "IMPORT_RUNNING")
+        expect(switch(f"{proxy.addresses[0]}/app")[-1]["error"], "IMPORT_RUNNING")
         old.set_acls("/app/queue", [ALICE])
-        *_, copied, last = switch(proxy.address, *LOGIN, "--allow-ephemeral")
+        *_, copied, last = switch(proxy.addresses[0], *LOGIN, "--allow-ephemeral")
         expect((copied["ephemeral"], copied["refused"], last["event"]), (1, 0, "switched"))
         reported("replaced")
-    proxy.is_old = False
+    proxy.refusal = lambda request: None
     expect(is_copied(old, new), True)
     expect(new.exists("/app/alive"), None)
-    expect(switch(proxy.address, *LOGIN)[-1]["error"], "NOT_EMPTY")
+    expect(switch(proxy.addresses[0], *LOGIN)[-1]["error"], "NOT_EMPTY")
 
     moved = connect(sys.argv[3], old.last_zxid)
     name = old.create("/app/queue/item-", sequence=True)
@@ -169,14 +143,14 @@ def moves_while_written(old: Any, new: Any, proxy: Proxy) -> None:
 
 
 def reports_and_protects(old: Any, new: Any, proxy: Proxy) -> None:
-    source, too_long = f"{proxy.address}/teams/b", "/teams/b/" + "n" * 70000
+    source, too_long = f"{proxy.addresses[0]}/teams/b", "/teams/b/" + "n" * 70000
     for path in (too_long, "/teams/b/plain", "/teams/b-2"):
         old.ensure_path(path)
     bob = make_digest_acl("bob", "builder", all=True)
     old.create("/teams/b/private", acl=[bob, make_acl("world", "anyone", create=True)])
     old.create("/teams/b/private/lock", ephemeral=True)
     old.create("/teams/b/sasl", acl=[*OPEN_ACL_UNSAFE, make_acl("sasl", "kafka", all=True)])
-    expect(switch(f"{proxy.address}/typo")[-1]["error"], "NO_SUCH_KEY")
+    expect(switch(f"{proxy.addresses[0]}/typo")[-1]["error"], "NO_SUCH_KEY")
     expect(switch(sys.argv[3], "--replace")[-1]["error"], "USAGE")
     *events, failure = switch(source)
     refused = {event["key"] for event in events if event["event"] == "refused"}
@@ -200,6 +174,6 @@ def reports_and_protects(old: Any, new: Any, proxy: Proxy) -> None:
 
 if __name__ == "__main__":
     Path("password").write_text("wonderland\n")
-    sides = connect(f"127.0.0.1:{sys.argv[2]}"), connect(sys.argv[3]), Proxy()
+    sides = connect(f"127.0.0.1:{sys.argv[2]}"), connect(sys.argv[3]), Proxy([int(sys.argv[2])])
     moves_while_written(*sides)
     reports_and_protects(*sides)

@@ -15,7 +15,7 @@ need. `python_path` in scripts/lib.sh puts this package on the path.
 
 from .checks import PATIENCE_S, Failed, expect, same, until
 from .cluster import Cluster
-from .ports import free_port, free_ports, is_free, is_listening, reserve_port
+from .ports import free_port, free_ports, is_free, is_listening, port_of, reserve_port
 from .programs import Program, output, plain_environment, succeeds
 
 __all__ = [
@@ -30,6 +30,7 @@ __all__ = [
     "is_listening",
     "output",
     "plain_environment",
+    "port_of",
     "reserve_port",
     "same",
     "succeeds",

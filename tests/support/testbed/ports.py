@@ -39,3 +39,7 @@ def is_free(port: int) -> bool:
 def is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def port_of(address: str) -> int:
+    return int(address.rsplit(":", 1)[1])

@@ -5,24 +5,40 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+T = TypeVar("T")
 
 LOOP = asyncio.new_event_loop()
 threading.Thread(target=LOOP.run_forever, daemon=True).start()
 
 
-def on_loop(action: Callable[[], object]) -> None:
-    async def run() -> None:
-        action()
+def on_loop(action: Callable[[], T]) -> T:
+    async def run() -> T:
+        return action()
 
-    asyncio.run_coroutine_threadsafe(run(), LOOP).result()
+    return asyncio.run_coroutine_threadsafe(run(), LOOP).result()
+
+
+async def connect(ports: Iterable[int]) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connects to the first port that accepts."""
+    for port in ports:
+        with contextlib.suppress(OSError):
+            return await asyncio.open_connection("127.0.0.1", port)
+    raise ConnectionRefusedError
 
 
 class Proxy:
-    """Forwards one port of the loopback address to each member."""
+    """Forwards one port of the loopback address to each member.
 
-    def __init__(self, ports: list[int]) -> None:
-        self.requests, self.answers, self.late = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    With `balances`, it has one address, and gives each connection to the next member that accepts.
+    """
+
+    def __init__(self, ports: list[int], balances: bool = False) -> None:
+        # In Python 3.9, an event belongs to the loop of the thread that creates it.
+        self.requests, self.answers, self.late = (on_loop(asyncio.Event) for _ in range(3))
         self.clients: set[asyncio.StreamWriter] = set()
         # The loop keeps only weak references to tasks.
         self.tasks: set[object] = set()
@@ -34,8 +50,11 @@ class Proxy:
         self.bytes_per_second: int | None = None
         # All that the clients have sent.
         self.heard = bytearray()
+        # If this returns bytes, the proxy answers with them, and ends the connection.
+        self.refusal: Callable[[bytes], bytes | None] = lambda request: None
+        groups = [ports] if balances else [[port] for port in ports]
         self.servers = [
-            asyncio.run_coroutine_threadsafe(self.listen(port), LOOP).result() for port in ports
+            asyncio.run_coroutine_threadsafe(self.listen(one), LOOP).result() for one in groups
         ]
         self.addresses = [f"127.0.0.1:{one.sockets[0].getsockname()[1]}" for one in self.servers]
         self.heal()
@@ -99,12 +118,16 @@ class Proxy:
                 return True
         return False
 
-    async def listen(self, port: int) -> asyncio.Server:
+    async def listen(self, ports: list[int]) -> asyncio.Server:
+        turns = deque(ports)
+
         async def serve(requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
             self.tasks.add(asyncio.current_task())
             self.clients.add(client)
+            order = list(turns)
+            turns.rotate(-1)
             with contextlib.suppress(OSError), contextlib.closing(client):
-                answers, member = await asyncio.open_connection("127.0.0.1", port)
+                answers, member = await connect(order)
                 await asyncio.gather(
                     self.forward(requests, member, client), self.answer(answers, client)
                 )
@@ -133,17 +156,25 @@ class Proxy:
                 self.heard += data
                 if self.muting and self.muting in data:
                     self.muted.add(client)
+                if refusal := self.refusal(data):
+                    client.write(refusal)
+                    break
                 if self.springs(data):
                     client.transport.abort()
                     await self.late.wait()
-                    member.write(data)
-                    # The member acts on the request before it learns that its caller has gone.
-                    await asyncio.sleep(1)
+                    await self.deliver_late(data, member, client)
                     self.trapped -= 1
                     break
                 await self.send(member, data)
         await self.requests.wait()
         member.close()
+
+    async def deliver_late(
+        self, request: bytes, member: asyncio.StreamWriter, client: asyncio.StreamWriter
+    ) -> None:
+        member.write(request)
+        # The member acts on the request before it learns that its caller has gone.
+        await asyncio.sleep(1)
 
     async def answer(self, answers: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
