@@ -4,11 +4,24 @@ import argparse
 import sys
 from pathlib import Path
 
-from . import curves, distance, full_run, java_client, page, results, rounds, same_client, table, words
-from .measuring import Failed, disk_sync_ms
+from testbed import Failed
+
+from . import (
+    curves,
+    distance,
+    full_run,
+    java_client,
+    page,
+    results,
+    rounds,
+    same_client,
+    table,
+    words,
+)
+from .measuring import disk_sync_ms
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
-from .systems.common import HOME, NotReady, end_in_order
+from .systems.common import HOME, end_in_order
 from .systems.setting import SETTINGS
 
 RESULTS, PAGE = HOME / "results.json", HOME / "page.html"
@@ -92,7 +105,7 @@ def measure(given):
     settings = {"rounds": given.rounds, "seconds": given.seconds, "shipped": given.programs.name == "shipped"}
     found = {"machine": results.machine(sync_ms), "settings": settings}
     if given.java_client:
-        run = java_client.measure(given.programs, given.clients, given.rounds, given.seconds)
+        run = java_client.measure(given.programs, given.versus, given.clients, given.rounds, given.seconds)
         results.save({**found, "versions": run["versions"], "java_client": run}, given.json)
         return
     found["versions"] = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
@@ -129,7 +142,7 @@ def main():
             succeeded = full_run.measure(given)
         elif not given.files:
             measure(given)
-    except (NotReady, Failed) as error:
+    except Failed as error:
         raise SystemExit(str(error))
     everything = results.joined(given.files.split(",") if given.files else [given.json])
     if given.note is not None:

@@ -3,10 +3,11 @@
 import sys
 from dataclasses import dataclass, field
 
-from .measuring import Failed, kept, run
+from testbed import Failed
+
+from .measuring import NoResult, kept, run
 from .rounds import CLIENTS, NODES, told
 from .systems import SYSTEMS
-from .systems.common import NotReady
 
 SECONDS = 5
 # Sessions renew themselves every third of ten seconds: three turns of all of them.
@@ -78,12 +79,12 @@ def point(system, workload, curve, size):
         given[curve.argument] = size
     try:
         result = run(system, workload, **given)
-    except Failed as failed:
+    except NoResult as failed:
         result = {"failed": str(failed)}
     if curve.restarts and "failed" not in result:
         try:
             result["restart_s"] = system.restart_one()
-        except NotReady as failed:
+        except Failed as failed:
             print(f"{curve.title}, {size}: {failed}", file=sys.stderr)
     print(f"{curve.title}, {size}: {system.name} {workload}: {told(result)}", file=sys.stderr)
     return result
@@ -103,7 +104,7 @@ def steady(programs, versus, minutes):
         system.start(NODES)
         given = {"clients": STEADY_CLIENTS, "rate": STEADY_RATE, "keys": STEADY_KEYS, "seconds": seconds}
         result = run(system, "put", each_second=look, **given)
-    except Failed as failed:
+    except NoResult as failed:
         result = {"failed": str(failed)}
     finally:
         system.stop()

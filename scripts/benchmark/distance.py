@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from .measuring import Failed, run
+from .measuring import NoResult, run
 from .rounds import NODES, medians, told
 from .systems.as_etcd import RingfenceAsEtcd
 from .systems.etcd import Etcd
@@ -127,8 +127,8 @@ def in_turns(systems: list[Any], row: Row, rounds: int, seconds: int) -> dict[st
                     keep=True,
                 )
                 if not result["ops"]:
-                    raise Failed(f"{system.name} {row.workload}: no operation succeeded")
-            except Failed as failed:
+                    raise NoResult(f"{system.name} {row.workload}: no operation succeeded")
+            except NoResult as failed:
                 result = {"failed": str(failed)}
             print(f"round {turn}: {system.name} {row.title}: {told(result)}", file=sys.stderr)
             found[system.name].append(result)

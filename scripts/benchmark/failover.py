@@ -8,8 +8,10 @@ import subprocess
 import time
 from pathlib import Path
 
+from testbed import Failed, until
+
 from .systems import SYSTEMS, TITLES
-from .systems.common import NotReady, end_in_order, until
+from .systems.common import end_in_order
 
 NODES = 3
 # As in the example that does the same on Ringfence: before each time everything goes its way again, and then it is watched.
@@ -49,29 +51,27 @@ class Clients:
 
 
 def leader(system):
-    found = []
-    until(f"a leader of {TITLES[system.name]}", lambda: found.append(system.leader()) or found[-1] is not None)
-    return found[-1]
+    return until(f"{TITLES[system.name]} has a leader", system.leaders)[0]
 
 
 def one(system, clients, look_s):
     """Kills who leads, and gives the longest times without anything, and who leads then."""
     led = leader(system)
     clients.say("clear")
-    system.processes.kill(led)
+    system.servers.stop(led)
     time.sleep(look_s)
     took = clients.told()
-    system.processes.begin(led, None)
-    until(f"{TITLES[system.name]}'s {led}", lambda: system.serves(led))
-    return {"leader": led, **took}, leader(system)
+    system.launch(led)
+    return {"leader": f"n{led}", **took}, leader(system)
 
 
 def measure(name, times, tight, versus, as_json, look_s):
     system = SYSTEMS[name](None, versus)
+    system.tight = tight
     settings = "tight" if tight else "default"
     took, moved = [], 0
     try:
-        system.start(NODES, tight=tight)
+        system.start(NODES)
         clients = Clients(versus, system)
         try:
             leads = None
@@ -118,7 +118,7 @@ def main():
             parser.error(f"{name} isn't known; peers are etcd and zookeeper")
         try:
             measure(name, given.times, given.tight, given.versus, given.json, BRIEF_LOOK_S if given.brief else LOOK_S)
-        except NotReady as error:
+        except Failed as error:
             raise SystemExit(str(error))
         except Gone:
             raise SystemExit(f"the clients of {TITLES[name]} have ended; see above")

@@ -77,7 +77,9 @@ def with_etcds_client(given: Namespace) -> Results:
 
 def with_java_client(given: Namespace) -> Results:
     seconds = given.seconds or ROUND_S
-    run = java_client.measure(given.programs, given.clients, given.rounds, seconds, given.zookeeper)
+    run = java_client.measure(
+        given.programs, given.versus, given.clients, given.rounds, seconds, given.zookeeper
+    )
     return {"java_client": run}
 
 

@@ -14,12 +14,12 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from testbed import Failed
+
 from .measuring import TICKS, machine_time, used
 from .rounds import NODES, told
 from .systems.as_zookeeper import RingfenceAsZooKeeper
-from .systems.common import NotReady
 from .systems.jars import class_path
-from .systems.ringfence import Ringfence
 from .systems.zookeeper import QUIET, ZooKeeper
 from .warm import WarmZooKeeper
 
@@ -57,7 +57,7 @@ class Client:
         finally:
             alarm.cancel()
         if not line:
-            raise NotReady("The Java client failed, or gave no result in time.")
+            raise Failed("The Java client failed, or gave no result in time.")
         return line
 
     def run(
@@ -109,14 +109,22 @@ def medians(measured: Rounds) -> dict[str, dict[str, Figures]]:
 
 
 def measure(
-    programs: Path, clients: int, rounds: int, seconds: int, warm: WarmZooKeeper | None = None
+    programs: Path,
+    versus: Path,
+    clients: int,
+    rounds: int,
+    seconds: int,
+    warm: WarmZooKeeper | None = None,
 ) -> dict[str, Any]:
     """Returns the results' part `java_client`. A single round is a quick look, with cold JVMs.
 
     The published run brings a `warm` ZooKeeper, and has no time for `SIZES`.
     """
     classes = class_path(Path(__file__).with_name("Load.java"))
-    ours, theirs = RingfenceAsZooKeeper(programs), warm or ZooKeeper(programs, None, classes)
+    ours, theirs = (
+        RingfenceAsZooKeeper(programs, versus),
+        warm or ZooKeeper(programs, versus, classes),
+    )
     systems: list[RingfenceAsZooKeeper | ZooKeeper] = [ours, theirs]
     warmups = 1 if rounds == 1 else WARM_WARMUP_ROUNDS if warm else WARMUP_ROUNDS
     sized = {} if warm else SIZES
@@ -126,10 +134,7 @@ def measure(
         for system in systems:
             running.callback(system.stop)
             system.start(NODES)
-        versions = {
-            ours.name: Ringfence(programs, None).version(),
-            theirs.name: theirs.version(),
-        }
+        versions = {system.name: system.version() for system in systems}
         client = Client(classes, clients, seconds)
         running.callback(client.stop)
         for turn in range(warmups + 1):

@@ -8,6 +8,8 @@ import time
 from pathlib import Path
 from statistics import median
 
+from testbed import Failed
+
 from .systems.common import HOME
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -15,7 +17,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 AROUND_S = 1800
 
 
-class Failed(Exception):
+class NoResult(Failed):
     """A workload came to no result."""
 
 
@@ -115,7 +117,7 @@ def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None
         process.wait()
         listening.join()
     if process.returncode != 0 or not last or "workload" not in last:
-        raise Failed(f"{system.name} {workload}: {complaints[0].strip() or 'no result in time'}")
+        raise NoResult(f"{system.name} {workload}: {complaints[0].strip() or 'no result in time'}")
     if not rate and workload not in ("watch", "hold"):
         # In a tight loop, an operation begins whenever one ends. The program's own rate includes
         # the time until the last one has ended, which would punish a slow system in a short run.

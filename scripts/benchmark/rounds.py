@@ -5,7 +5,7 @@ import sys
 import time
 from dataclasses import dataclass
 
-from .measuring import Failed, disk_sync_ms, run
+from .measuring import NoResult, disk_sync_ms, run
 from .systems import SYSTEMS, WORKLOADS
 
 NODES = 3
@@ -69,7 +69,7 @@ def measure(names, cases, rounds, seconds, programs, versus):
             try:
                 system.start(NODES)
                 for case in cases:
-                    if case.workload in system.workloads:
+                    if system.knows(case.workload):
                         result = measured(system, case, seconds)
                         results[str(case)].setdefault(name, []).append(result)
                         print(f"round {turn + 1} of {rounds}: {name} {case}: {told(result)}", file=sys.stderr)
@@ -93,7 +93,7 @@ def attempt(system, case, seconds, warmup=None):
     try:
         how = {"rate": case.rate, "connections": case.connections, "writers": case.writers}
         return run(system, case.workload, clients=case.clients, seconds=seconds, warmup=warmup, **how)
-    except Failed as failed:
+    except NoResult as failed:
         return {"failed": str(failed)}
 
 

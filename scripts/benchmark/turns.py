@@ -22,7 +22,7 @@ def measure(
             title = f"round {turn} of {rounds}"
             for case in cases:
                 for system in systems if turn % 2 else reversed(systems):
-                    if case.workload in system.workloads:
+                    if system.knows(case.workload):
                         result = attempt(system, case, seconds, warmup_s)
                         print(f"{title}: {system.name} {case}: {told(result)}", file=sys.stderr)
                         found[str(case)].setdefault(system.name, []).append(result)

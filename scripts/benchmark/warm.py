@@ -20,8 +20,8 @@ class WarmZooKeeper(ZooKeeper):
         super().__init__(None, versus, setting=setting)
         self.warmup_s = warmup_s
 
-    def start(self, nodes: int, tight: bool = False) -> None:
-        super().start(nodes, tight)
+    def start(self, nodes: int) -> None:
+        super().start(nodes)
         print(f"ZooKeeper warms up for {self.warmup_s} s.", file=sys.stderr)
         seconds = self.warmup_s // len(LOADS)
         for workload, clients in LOADS:
@@ -37,9 +37,9 @@ class WarmZooKeeper(ZooKeeper):
 class SharedZooKeeper(WarmZooKeeper):
     """Runs until `end`, so that several parts of a run share one warm-up."""
 
-    def start(self, nodes: int, tight: bool = False) -> None:
-        if not self.processes.running:
-            super().start(nodes, tight)
+    def start(self, nodes: int) -> None:
+        if not self.pids:
+            super().start(nodes)
 
     def stop(self) -> None:
         """Leaves the servers to the next part."""

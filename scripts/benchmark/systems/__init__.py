@@ -1,4 +1,4 @@
-"""What is measured. Each system has the same doors: `start`, `stop`, `command`, `version`, and says which workloads it knows."""
+"""The systems that the benchmark measures. `system.py` has their interface."""
 
 from .etcd import Etcd
 from .ringfence import Ringfence

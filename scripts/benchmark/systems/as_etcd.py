@@ -5,60 +5,47 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from testbed import free_ports
+from testbed.members import Members
 
-from .common import Processes, until
-from .etcd import Etcd, client_command, healthy
-from .ringfence import Ringfence
+from .etcd import LACKING, client_command
+from .ringfence import plain_members, version_of
 from .setting import MACHINE, Setting
+from .system import SystemInSetting, trusting
 
 
-class RingfenceAsEtcd:
+class RingfenceAsEtcd(SystemInSetting):
     name = "ringfence"
-    workloads = Etcd.workloads
 
     def __init__(
         self, programs: Path, versus: Path, setting: Setting = MACHINE, certs: Path | None = None
     ) -> None:
-        self.programs, self.versus, self.setting, self.certs = programs, versus, setting, certs
-        self.processes = Processes("ringfence-as-etcd")
+        super().__init__(setting)
+        self.programs, self.versus, self.certs = programs, versus, certs
 
-    def start(self, nodes: int) -> None:
-        self.processes.clear()
-        ports = free_ports(3 * nodes)
-        clients, peers = ports[0::3], ports[1::3]
-        dialed = self.processes.helpers.enter_context(self.setting.links(peers, ports[2::3]))
-        members = [f"{i + 1}=127.0.0.1:{clients[i]}/127.0.0.1:{dialed[i]}" for i in range(nodes)]
-        for i in range(nodes):
-            flags = {
-                "cluster": "bench",
-                "node-id": i + 1,
-                "data-dir": self.processes.home / f"n{i}",
-                "members": ",".join(members),
-                "client-listen": f"127.0.0.1:{clients[i]}",
-                "peer-listen": f"127.0.0.1:{peers[i]}",
-            }
-            if self.certs:
-                flags["peer-tls-ca"] = self.certs / "ca.pem"
+    def configured(self, nodes: int) -> Members:
+        members = plain_members(self.programs, self.home, nodes, self.cleanups)
+        if self.certs:
+            members.tls = trusting(self.certs)
+            members.flags += [f"--peer-tls-ca={self.certs}/ca.pem"]
+            for member, flags in enumerate(members.own_flags):
+                own = self.certs / f"node{member + 1}"
                 for port in ("client", "peer"):
-                    flags[f"{port}-tls-cert"] = self.certs / f"node{i + 1}.pem"
-                    flags[f"{port}-tls-key"] = self.certs / f"node{i + 1}.key"
-            server = [*self.setting.launcher(), self.programs / "ringfenced"]
-            self.processes.begin(f"n{i}", server + [f"--{key}={flags[key]}" for key in flags])
-        self.pids = self.processes.pids()
-        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in clients)
-        until("Ringfence", lambda: all(healthy(port, self.certs) for port in clients))
+                    flags += [f"--{port}-tls-cert={own}.pem", f"--{port}-tls-key={own}.key"]
+        return members
 
-    def stop(self) -> None:
-        self.processes.end()
+    def serves(self, member: int) -> bool:
+        return self.servers.request(member, "GET", "/health", timeout_s=2)[0] == 200
+
+    def knows(self, workload: str) -> bool:
+        return workload not in LACKING
 
     def command(self, workload: str) -> list[str | Path]:
-        return list(client_command(self.versus, workload, self.endpoints, self.certs))
+        return client_command(self.versus, workload, self.endpoints, self.certs)
 
     def own_command(self, workload: str) -> list[str | Path]:
         """Logs in, and returns the command that runs a workload through Ringfence's own client."""
         assert self.certs
-        token = self.processes.home / "token"
+        token = self.home / "token"
         cli: list[str | Path] = [self.programs / "ringfence", "--endpoints", self.endpoints]
         cli += ["--cacert", self.certs / "ca.pem", "--json"]
         login = [*cli, "login", "bench", "--password-file", "-", "--out", token]
@@ -66,4 +53,4 @@ class RingfenceAsEtcd:
         return [*cli, "--credentials", token, "bench", workload]
 
     def version(self) -> str:
-        return str(Ringfence(self.programs, None).version())
+        return version_of(self.programs)

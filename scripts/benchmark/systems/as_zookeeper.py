@@ -1,39 +1,44 @@
 """Ringfence on its ZooKeeper ports, with default settings. Needs only `ringfenced`."""
 
+from __future__ import annotations
+
 from pathlib import Path
 
-from testbed import free_ports
+from testbed import reserve_port
+from testbed.members import Members
 
-from .common import Processes, until
-from .zookeeper import asked
+from .ringfence import plain_members, version_of
+from .setting import MACHINE
+from .system import SystemInSetting
+from .zookeeper import LACKING, asked, client_command
 
 
-class RingfenceAsZooKeeper:
+class RingfenceAsZooKeeper(SystemInSetting):
     name = "ringfence"
 
-    def __init__(self, programs: Path) -> None:
-        self.server = programs / "ringfenced"
-        self.processes = Processes("ringfence-as-zookeeper")
+    def __init__(self, programs: Path, versus: Path) -> None:
+        super().__init__(MACHINE)
+        self.programs = programs
+        self.versus = versus
+
+    def configured(self, nodes: int) -> Members:
+        members = plain_members(self.programs, self.home, nodes, self.cleanups)
+        self.ports = [reserve_port(self.cleanups) for _ in members.all]
+        members.own_flags = [[f"--zookeeper-listen=127.0.0.1:{port}"] for port in self.ports]
+        return members
 
     def start(self, nodes: int) -> None:
-        self.processes.clear()
-        ports = free_ports(3 * nodes)
-        addresses = [f"127.0.0.1:{port}" for port in ports]
-        hosts, clients, peers = addresses[0::3], addresses[1::3], addresses[2::3]
-        own = [f'client_address = "{a}"\npeer_address = "{b}"\n' for a, b in zip(clients, peers)]
-        members = "".join(f"[[members]]\nid = {i + 1}\n{own[i]}" for i in range(nodes))
-        for i in range(nodes):
-            data = self.processes.home / f"n{i}"
-            settings = data.with_suffix(".toml")
-            settings.write_text(
-                f'cluster = "bench"\nnode_id = {i + 1}\ndata_dir = "{data}"\n'
-                f'client_listen = "{clients[i]}"\npeer_listen = "{peers[i]}"\n'
-                f'zookeeper_listen = "{hosts[i]}"\n{own[i]}{members}'
-            )
-            self.processes.begin(f"n{i}", [self.server, "--config", settings])
-        self.pids = self.processes.pids()
-        self.endpoints = ",".join(hosts)
-        until("Ringfence", lambda: all("Mode: " in asked(port) for port in ports[0::3]))
+        super().start(nodes)
+        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
 
-    def stop(self) -> None:
-        self.processes.end()
+    def serves(self, member: int) -> bool:
+        return "Mode: " in asked(self.ports[member])
+
+    def knows(self, workload: str) -> bool:
+        return workload not in LACKING
+
+    def command(self, workload: str) -> list[str | Path]:
+        return client_command(self.versus, workload, self.endpoints)
+
+    def version(self) -> str:
+        return version_of(self.programs)

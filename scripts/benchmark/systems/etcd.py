@@ -1,104 +1,86 @@
 """etcd: default settings, but for the ports and the room it has."""
 
+from __future__ import annotations
+
 import json
-import ssl
 import subprocess
 import time
 import urllib.request
+from pathlib import Path
 
-from testbed import free_ports
+from testbed.etcd import EtcdMembers
 
-from .common import Processes, until
-from .setting import MACHINE
+from .setting import MACHINE, Setting
+from .system import SystemInSetting, trusting
+
+LACKING = {"semaphore"}
 
 
-class Etcd:
+class Etcd(SystemInSetting):
     name = "etcd"
-    # It has no semaphore.
-    workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "elect", "watch", "renew", "hold"}
 
-    def __init__(self, _programs, versus, setting=MACHINE, certs=None):
+    def __init__(
+        self,
+        _programs: Path | None,
+        versus: Path,
+        setting: Setting = MACHINE,
+        certs: Path | None = None,
+    ) -> None:
         """`certs`: the directory of `ringfence-cluster certs`, for TLS on all ports."""
-        self.versus, self.setting, self.certs = versus, setting, certs
-        self.processes = Processes("etcd")
-        self.home = self.processes.home
+        super().__init__(setting)
+        self.versus = versus
+        self.certs = certs
 
-    def start(self, nodes, tight=False):
-        """`tight`: an election begins after a tenth of a second to a fifth, instead of one second to two."""
-        self.processes.clear()
-        ports = free_ports(3 * nodes)
-        clients, peers = ports[0::3], ports[1::3]
-        dialed = self.processes.helpers.enter_context(self.setting.links(peers, ports[2::3]))
-        host = "https://127.0.0.1" if self.certs else "http://127.0.0.1"
-        everybody = ",".join(f"n{i}={host}:{port}" for i, port in enumerate(dialed))
-        for i, (client, peer) in enumerate(zip(clients, peers)):
-            arguments = [
-                "etcd", "--name", f"n{i}", "--data-dir", str(self.home / f"n{i}"),
-                "--listen-client-urls", f"{host}:{client}", "--advertise-client-urls", f"{host}:{client}",
-                "--listen-peer-urls", f"{host}:{peer}", "--initial-advertise-peer-urls", f"{host}:{dialed[i]}",
-                "--initial-cluster", everybody, "--initial-cluster-state", "new", "--log-level", "error",
-                # A million keys of the largest curve are more than it takes by default.
-                "--quota-backend-bytes", str(8 * 2**30),
-                *(["--heartbeat-interval", "20", "--election-timeout", "100"] if tight else []),
-            ]  # fmt: skip
-            if self.certs:
-                cert, key = (self.certs / f"node{i + 1}.{kind}" for kind in ("pem", "key"))
-                arguments += ["--cert-file", cert, "--key-file", key, "--peer-cert-file", cert, "--peer-key-file", key]
-                arguments += ["--peer-trusted-ca-file", self.certs / "ca.pem", "--peer-client-cert-auth"]
-                # Clients log in before the measurement, so a cheap hash only saves time.
-                arguments += ["--bcrypt-cost", "4"]
-            self.processes.begin(f"n{i}", [*self.setting.launcher(), *arguments])
-        self.ports = {f"n{i}": client for i, client in enumerate(clients)}
-        self.pids = self.processes.pids()
-        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in clients)
-        until("etcd", lambda: all(healthy(port, self.certs) for port in clients))
+    def configured(self, nodes: int) -> EtcdMembers:
+        members = EtcdMembers(self.home, nodes, self.cleanups)
+        # A million keys of the largest curve are more than it takes by default.
+        members.flags = [f"--quota-backend-bytes={8 * 2**30}"]
+        if self.tight:
+            members.flags += ["--heartbeat-interval=20", "--election-timeout=100"]
+        if self.certs:
+            members.tls = trusting(self.certs)
+            members.flags += [
+                f"--peer-trusted-ca-file={self.certs}/ca.pem",
+                "--peer-client-cert-auth",
+            ]
+            # Clients log in before the measurement, so a cheap hash only saves time.
+            members.flags += ["--bcrypt-cost=4"]
+            for member, flags in enumerate(members.own_flags):
+                own = self.certs / f"node{member + 1}"
+                for port in ("", "peer-"):
+                    flags += [f"--{port}cert-file={own}.pem", f"--{port}key-file={own}.key"]
+        return members
 
-    def restart_one(self):
-        """Kills a node, and gives the seconds until it serves again."""
-        self.processes.kill("n0")
+    def restart_one(self) -> float:
+        """Kills a member, and returns the seconds until it serves again."""
+        self.servers.stop(0)
         begun = time.monotonic()
-        self.processes.begin("n0", None)
-        until("etcd", lambda: self.serves("n0"))
-        self.pids = self.processes.pids()
+        self.launch(0)
         return time.monotonic() - begun
 
-    def leader(self):
-        """The node that leads, if one says so."""
-        return next((node for node, port in self.ports.items() if leads(port)), None)
+    def leaders(self) -> list[int]:
+        return [member for member, port in enumerate(self.servers.ports) if leads(port)]
 
-    def serves(self, node):
-        return healthy(self.ports[node])
+    def knows(self, workload: str) -> bool:
+        return workload not in LACKING
 
-    def stop(self):
-        self.processes.end()
-
-    def command(self, workload):
+    def command(self, workload: str) -> list[str | Path]:
         return client_command(self.versus, workload, self.endpoints, self.certs)
 
-    def version(self):
+    def version(self) -> str:
         said = subprocess.run(["etcd", "--version"], check=True, capture_output=True, text=True)
         return said.stdout.splitlines()[0].split()[-1]
 
 
-def client_command(versus, workload, endpoints, certs=None):
+def client_command(
+    versus: Path, workload: str, endpoints: str, certs: Path | None = None
+) -> list[str | Path]:
     """Runs a workload through etcd's client. With `certs`, the client uses TLS and logs in."""
-    return [versus / "ringfence-versus", "etcd", workload, "--endpoints", endpoints, *(["--cacert", certs / "ca.pem"] if certs else [])]
+    tls = [f"--cacert={certs}/ca.pem"] if certs else []
+    return [versus / "ringfence-versus", "etcd", workload, "--endpoints", endpoints, *tls]
 
 
-def healthy(port, certs=None):
-    """A node's own account: it knows a leader and can write."""
-    tls = certs and ssl.create_default_context(cafile=certs / "ca.pem")
-    if tls:
-        # Test certificates lack extensions that Python 3.13 asks for.
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    try:
-        with urllib.request.urlopen(f"http{'s' if tls else ''}://127.0.0.1:{port}/health", timeout=2, context=tls) as answer:
-            return b'"true"' in answer.read()
-    except OSError:
-        return False
-
-
-def leads(port):
+def leads(port: int) -> bool:
     """A node says that it leads itself."""
     request = urllib.request.Request(f"http://127.0.0.1:{port}/v3/maintenance/status", data=b"{}")
     try:
@@ -106,4 +88,4 @@ def leads(port):
             said = json.load(answer)
     except OSError:
         return False
-    return said.get("leader", "0") == said["header"]["member_id"]
+    return bool(said.get("leader", "0") == said["header"]["member_id"])

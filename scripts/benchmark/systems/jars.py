@@ -4,7 +4,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from .common import NotReady
+from testbed import Failed
 
 
 @cache
@@ -13,5 +13,5 @@ def class_path(*sources: Path) -> str:
     command = ["scripts/zookeeper", "classpath", *map(str, sources)]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode:
-        raise NotReady("ZooKeeper needs Java 17, Maven, and its jars from Maven Central.")
+        raise Failed("ZooKeeper needs Java 17, Maven, and its jars from Maven Central.")
     return done.stdout.strip()

@@ -1,23 +1,39 @@
 """Ringfence: nodes by `ringfence-cluster`, clients by `ringfence bench`."""
 
-import subprocess
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from pathlib import Path
 
-from testbed import Cluster, Failed
+from testbed import Cluster, Failed, output, until
+from testbed.members import Members
 
-from .common import HOME, NotReady, gone, until
+from .common import gone
+from .system import System
 
 
-class Ringfence:
+def plain_members(programs: Path, home: Path, nodes: int, cleanups: ExitStack) -> Members:
+    """Returns members with the default timeouts, which clients reach without a proxy."""
+    members = Members(home, nodes, cleanups, str(programs / "ringfenced"))
+    members.flags = []
+    members.advertised = members.endpoints.split(",")
+    return members
+
+
+def version_of(programs: Path) -> str:
+    return output(programs / "ringfenced", "--version").split()[1]
+
+
+class Ringfence(System):
     name = "ringfence"
-    workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch", "renew", "hold"}
 
-    def __init__(self, programs, _versus):
+    def __init__(self, programs: Path, _versus: Path) -> None:
         self.programs = programs
-        self.home = HOME / "ringfence"
-        self.cluster = Cluster(programs, self.home, "--configuration", "nowhere")
-        self.cluster.environment["RINGFENCED"] = str(programs / "ringfenced")
+
+    @property
+    def cluster(self) -> Cluster:
+        cluster = Cluster(self.programs, self.home, "--configuration", "nowhere")
+        cluster.environment["RINGFENCED"] = str(self.programs / "ringfenced")
+        return cluster
 
     def start(self, nodes):
         # What an earlier run left that was broken off.
@@ -36,10 +52,7 @@ class Ringfence:
         # Its memory is given back first, which takes a while if that is much, and its ports are held meanwhile.
         until("the end of node 1 of Ringfence", lambda: gone(self.pids[0]))
         begun = time.monotonic()
-        try:
-            self.cluster.control("restart", "1")
-        except Failed as failed:
-            raise NotReady(f"node 1 of Ringfence: {failed}") from None
+        self.cluster.control("restart", "1")
         took = time.monotonic() - begun
         self.look()
         return took
@@ -55,5 +68,4 @@ class Ringfence:
         return [self.programs / "ringfence", "--endpoints", self.endpoints, "--json", "bench", workload]
 
     def version(self):
-        said = subprocess.run([self.programs / "ringfenced", "--version"], check=True, capture_output=True, text=True)
-        return said.stdout.split()[1]
+        return version_of(self.programs)

@@ -13,9 +13,9 @@ from functools import cache
 from pathlib import Path
 from statistics import median
 
-from testbed import free_ports
+from testbed import Failed, free_ports
 
-from .common import HOME, NotReady
+from .common import HOME
 
 
 @cache
@@ -23,7 +23,7 @@ def delay_program() -> Path:
     HOME.mkdir(parents=True, exist_ok=True)
     source, program = Path(__file__).parents[1] / "delay.c", HOME / "delay"
     if subprocess.run(["cc", "-O2", source, "-o", program], check=False).returncode:
-        raise NotReady("Delays need a C compiler, and the headers of Linux 5.19 or later.")
+        raise Failed("Delays need a C compiler, and the headers of Linux 5.19 or later.")
     return program
 
 
@@ -50,7 +50,7 @@ class Setting:
         with subprocess.Popen(command, stdout=subprocess.PIPE) as proxy:
             try:
                 if not (proxy.stdout and proxy.stdout.readline()):
-                    raise NotReady("The proxy between the members didn't start.")
+                    raise Failed("The proxy between the members didn't start.")
                 yield spare
             finally:
                 proxy.kill()
@@ -79,7 +79,7 @@ class Setting:
         command = [*self.launcher(), sys.executable, "-c", script]
         done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
         if done.returncode:
-            raise NotReady("Syncs can't be delayed on this machine.")
+            raise Failed("Syncs can't be delayed on this machine.")
         return float(done.stdout)
 
 

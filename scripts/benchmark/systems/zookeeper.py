@@ -6,72 +6,102 @@ import os
 import re
 import socket
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
-from testbed import free_ports
+from testbed import reserve_port
+from testbed.servers import Servers
 
-from .common import Processes, until
 from .jars import class_path
 from .setting import MACHINE, Setting
+from .system import SystemInSetting
 
 # As its own start script sets.
 HEAP = "-Xmx1000m"
 QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+TIMEOUTS = "tickTime=2000 initLimit=10 syncLimit=5"
+# Followers wait 0.8 s for a silent leader, instead of 10 s. They notice a dead one at once.
+TIGHT_TIMEOUTS = "tickTime=200 initLimit=50 syncLimit=4"
+# All clients come from one address here, and nobody opens the administrator's pages.
+SETTINGS = (
+    "maxSessionTimeout=40000 clientPortAddress=127.0.0.1 maxClientCnxns=0 "
+    "clientPortListenBacklog=1024 admin.enableServer=false"
+)
+# Its client renews sessions by itself, each on a connection of its own.
+LACKING = {"renew", "hold"}
 
 
-class ZooKeeper:
+class ZooKeeperMembers(Servers):
+    """Their `flags` are lines of the configuration file."""
+
+    def __init__(self, directory: Path, count: int, cleanups: ExitStack, jars: str) -> None:
+        super().__init__("java", directory, count, cleanups)
+        self.jars = jars
+        self.elections = [reserve_port(cleanups) for _ in self.all]
+
+    def command(self, member: int) -> list[str]:
+        """Also writes the files that the command reads."""
+        data = self.data(member)
+        data.mkdir(exist_ok=True)
+        (data / "myid").write_text(f"{member + 1}\n")
+        lines = [*self.flags, f"dataDir={data}", f"clientPort={self.ports[member]}"]
+        if len(self.all) > 1:
+            for one in self.all:
+                # A member listens on the port of its own line.
+                address = (self.peers if one == member else self.peer_addresses)[one]
+                lines.append(f"server.{one + 1}={address}:{self.elections[one]}")
+        file = data.with_suffix(".cfg")
+        file.write_text("\n".join(lines))
+        main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+        return [self.program, HEAP, QUIET, "-cp", self.jars, main, str(file)]
+
+    def serves(self, member: int) -> bool:
+        return "Mode: " in asked(self.ports[member])
+
+
+class ZooKeeper(SystemInSetting):
     name = "zookeeper"
-    # Its client renews sessions by itself, each on a connection of its own.
-    workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch"}
 
-    def __init__(self, _programs: Path | None, versus: Path | None, jars: str | None = None, setting: Setting = MACHINE) -> None:
+    def __init__(
+        self,
+        _programs: Path | None,
+        versus: Path,
+        jars: str | None = None,
+        setting: Setting = MACHINE,
+    ) -> None:
+        super().__init__(setting)
         self.jars = jars or os.environ.get("ZOOKEEPER_JAR") or class_path()
-        self.versus, self.setting = versus, setting
-        self.processes = Processes("zookeeper")
-        self.home = self.processes.home
+        self.versus = versus
 
-    def start(self, nodes: int, tight: bool = False) -> None:
-        """`tight`: followers wait for four fifths of a second, instead of ten, for a leader that is silent; one that is dead they notice at once."""
-        self.processes.clear()
-        ports = free_ports(4 * nodes)
-        self.ports, peers, elections = ports[0::4], ports[1::4], ports[2::4]
-        dialed = self.processes.helpers.enter_context(self.setting.links(peers, ports[3::4]))
-        for i, port in enumerate(self.ports):
-            # A node listens on the port of its own line.
-            everybody = "".join(f"server.{j + 1}=127.0.0.1:{(peers if j == i else dialed)[j]}:{elections[j]}\n" for j in range(nodes))
-            data = (self.home / f"n{i}").resolve()
-            data.mkdir()
-            (data / "myid").write_text(f"{i + 1}\n")
-            settings = "tickTime=200\ninitLimit=50\nsyncLimit=4\n" if tight else "tickTime=2000\ninitLimit=10\nsyncLimit=5\n"
-            settings += f"maxSessionTimeout=40000\ndataDir={data}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
-            # All clients come from one address here, and nobody looks at the pages of its administrator.
-            settings += f"maxClientCnxns=0\nclientPortListenBacklog=1024\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
-            (self.home / f"n{i}.cfg").write_text(settings)
-            main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            self.processes.begin(f"n{i}", [*self.setting.launcher(), "java", HEAP, QUIET, "-cp", self.jars, main, str(self.home / f"n{i}.cfg")])
-        self.pids = self.processes.pids()
-        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
-        until("ZooKeeper", lambda: all("Mode: " in asked(port) for port in self.ports))
+    def configured(self, nodes: int) -> ZooKeeperMembers:
+        members = ZooKeeperMembers(self.home, nodes, self.cleanups, self.jars)
+        members.flags = f"{TIGHT_TIMEOUTS if self.tight else TIMEOUTS} {SETTINGS}".split()
+        return members
 
-    def leader(self):
-        """The node that leads, if one says so."""
-        return next((f"n{i}" for i, port in enumerate(self.ports) if "Mode: leader" in asked(port)), None)
+    def leaders(self) -> list[int]:
+        return [one for one, port in enumerate(self.servers.ports) if "Mode: leader" in asked(port)]
 
-    def serves(self, node):
-        return "Mode: " in asked(self.ports[int(node[1:])])
+    def knows(self, workload: str) -> bool:
+        return workload not in LACKING
 
-    def stop(self) -> None:
-        self.processes.end()
+    def command(self, workload: str) -> list[str | Path]:
+        return client_command(self.versus, workload, self.endpoints)
 
-    def command(self, workload):
-        return [self.versus / "ringfence-versus", "zookeeper", workload, "--endpoints", self.endpoints]
-
-    def version(self):
-        said = subprocess.run(["java", "-cp", self.jars, "org.apache.zookeeper.version.VersionInfoMain"], capture_output=True, text=True)
+    def version(self) -> str:
+        said = subprocess.run(
+            ["java", "-cp", self.jars, "org.apache.zookeeper.version.VersionInfoMain"],
+            capture_output=True,
+            text=True,
+        )
         return next(iter(re.findall(r"version (\d+(?:\.\d+)+)", said.stdout)), "of unknown version")
 
 
-def asked(port):
+def client_command(versus: Path, workload: str, endpoints: str) -> list[str | Path]:
+    """Runs a workload through ZooKeeper's client in Rust."""
+    return [versus / "ringfence-versus", "zookeeper", workload, "--endpoints", endpoints]
+
+
+def asked(port: int) -> str:
     """A node's own account; nothing while it doesn't answer."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:

@@ -14,6 +14,7 @@ import builds
 from storm_cluster import SERVERS, TXN_KEYS, Cluster, chunks, put, txn
 from storm_holder import OTHERS, Holder
 from testbed import Failed
+from testbed.members import Members
 from workshop import Broken, Unavailable, Workshop
 
 LOCKS, WATCHES, KEYS, WRITES = 20_000, 10_000, 1_000_000, 100_000
@@ -99,7 +100,8 @@ class Storm:
             cluster.members.disks = cluster.members.directory / "disks"
             cluster.cleanups.callback(shutil.rmtree, cluster.members.disks, ignore_errors=True)
             cluster.cleanups.callback(cluster.members.stop)
-        cluster.members.flags = list(size.flags)
+        if isinstance(cluster.members, Members):
+            cluster.members.flags = list(size.flags)
         for protocol in commands.keys() & {"zookeeper", "redis"}:
             cluster.listen_for(protocol)
         cluster.start()

@@ -69,7 +69,7 @@ class Gateway:
         return body
 
 
-SERVERS = {"ringfence": Members, "etcd": EtcdMembers}
+SERVERS: dict[str, type[Members] | type[EtcdMembers]] = {"ringfence": Members, "etcd": EtcdMembers}
 
 
 class Cluster:

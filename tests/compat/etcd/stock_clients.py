@@ -27,6 +27,15 @@ from testbed import Cluster, Failed, Program, same, until
 # Node and jetcd renew after a third of it. The rest outlasts any condition.
 TTL_S = 150
 LARGE = 1_000_000
+# A busy machine must cause no elections.
+PATIENT_FLAGS = {
+    "ringfence": [
+        "--heartbeat-ms=1000",
+        "--election-timeout-ms-min=4000",
+        "--election-timeout-ms-max=5000",
+    ],
+    "etcd": ["--election-timeout=4000"],
+}
 
 
 class Scene:
@@ -37,13 +46,7 @@ class Scene:
         commands = install.holders(place)
         self.server = server
         self.members = SERVERS[server](place, 3, cleanups)
-        # A busy machine must cause no elections.
-        self.members.environment["ETCD_ELECTION_TIMEOUT"] = "4000"
-        self.members.flags = [
-            "--heartbeat-ms=1000",
-            "--election-timeout-ms-min=4000",
-            "--election-timeout-ms-max=5000",
-        ]
+        self.members.flags = PATIENT_FLAGS[server]
         self.members.start()
         # A new cluster is ready just before it has the feature level for etcd's leases.
         self.ask("lease/grant", {"TTL": TTL_S})

@@ -11,18 +11,18 @@ from __future__ import annotations
 
 import http.client
 import json
-import shutil
 import signal
 import ssl
 import subprocess
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from testbed import Cluster, Failed, Program, until
+from testbed.etcd import EtcdMembers
 
 EACH = 100
 GROUP = "test.example.com"
@@ -223,20 +223,10 @@ class Informer(threading.Thread):
         return True
 
 
-def start_etcd(program: Path, place: Path, cluster: Cluster, port: int) -> tuple[Program, str]:
-    """An empty etcd, and its endpoint."""
-    shutil.rmtree(place, ignore_errors=True)
-    place.mkdir(parents=True)
-    client, peer = (f"http://127.0.0.1:{number}" for number in (port, port + 1))
-    flags = ["--data-dir=data", "--initial-cluster", f"default={peer}"]
-    flags += [f"--{role}-client-urls={client}" for role in ("listen", "advertise")]
-    flags += [f"--{role}-peer-urls={peer}" for role in ("listen", "initial-advertise")]
-    return Program(str(program), flags, place, cluster, log="etcd.log"), f"127.0.0.1:{port}"
-
-
-def move(api: Api, etcd: Program, endpoint: str, cluster: Cluster) -> None:
+def move(api: Api, etcd: EtcdMembers, cluster: Cluster) -> None:
     """The objects move from an etcd into the cluster, under a client that watches them."""
-    api.start(endpoint)
+    etcd.start()
+    api.start(etcd.endpoints)
     names = [f"moved-{number:03}" for number in range(EACH)]
     for name in names:
         api.until("POST", BROUGHT.path, {201}, BROUGHT.of_size(name, 0))
@@ -245,7 +235,7 @@ def move(api: Api, etcd: Program, endpoint: str, cluster: Cluster) -> None:
     informer.catch_up()
     seen, lists = informer.revision, informer.lists
     api.program.stop()
-    told = cluster.ask("import", "etcd", "--from", endpoint, "--switch")
+    told = cluster.ask("import", "etcd", "--from", etcd.endpoints, "--switch")
     etcd.stop()
     api.start(cluster.environment["RINGFENCE_ENDPOINTS"])
     for name in names[::2]:
@@ -311,7 +301,8 @@ def main() -> None:
     try:
         cluster.start()
         api = Api(program, directory / "api", cluster, port)
-        move(api, *start_etcd(etcd, directory / "etcd", cluster, port + 1), cluster)
+        with ExitStack() as cleanups:
+            move(api, EtcdMembers(api.place, 1, cleanups, str(etcd)), cluster)
         keep(api, BROUGHT, cluster)
         api.until("POST", KINDS, {201, 409}, KIND)
         keep(api, OWN, cluster)

@@ -1,22 +1,33 @@
 """Real etcd, to compare with."""
 
-from .checks import until
-from .members import Members
+from contextlib import ExitStack
+from pathlib import Path
+
+from .servers import Servers
 
 
-class EtcdMembers(Members):
-    """The `etcd` on PATH with its default settings, for the benchmark."""
+class EtcdMembers(Servers):
+    """etcd with its default settings. With `tls` set, `flags` must name its certificates."""
+
+    def __init__(
+        self, directory: Path, count: int, cleanups: ExitStack, program: str = "etcd"
+    ) -> None:
+        super().__init__(program, directory, count, cleanups)
 
     def command(self, member: int) -> list[str]:
-        founders = ",".join(f"n{one}=http://{self.peers[one]}" for one in self.all)
-        client, peer = f"http://127.0.0.1:{self.ports[member]}", f"http://{self.peers[member]}"
+        scheme = "https" if self.tls else "http"
+        dialed = [f"{scheme}://{address}" for address in self.peer_addresses]
+        founders = ",".join(f"n{one}={dialed[one]}" for one in self.all)
+        client = f"{scheme}://127.0.0.1:{self.ports[member]}"
         flags = (
             f"--name=n{member} --initial-cluster={founders} --log-level=error "
             f"--listen-client-urls={client} --advertise-client-urls={client} "
-            f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
+            f"--listen-peer-urls={scheme}://{self.peers[member]} "
+            f"--initial-advertise-peer-urls={dialed[member]}"
         )
-        return ["etcd", *flags.split(), f"--data-dir={self.data(member)}"]
+        command = [self.program, *flags.split(), f"--data-dir={self.data(member)}"]
+        return command + self.flags + self.own_flags[member]
 
-    def until_caught_up(self, member: int) -> None:
-        """etcd's readiness includes a fresh read."""
-        until("the member is back", lambda: self.request(member, "GET", "/readyz")[0] == 200)
+    def serves(self, member: int) -> bool:
+        """etcd's health includes a fresh read. Older releases have no `/readyz`."""
+        return self.request(member, "GET", "/health", timeout_s=2)[0] == 200

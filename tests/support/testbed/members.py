@@ -2,62 +2,32 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import os
-import shutil
-import signal
 import ssl
-import subprocess
-import tempfile
-import time
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from .checks import PATIENCE_S, Failed, until
-from .ports import reserve_port
+from .checks import Failed, until
 from .programs import output
-from .proxy import Proxy
+from .servers import Servers
 
 OUTCOME_UNKNOWN = 499
 
 
-class Members:
-    """Members count from 0. They advertise the proxy's addresses, so no client can go around it."""
+class Members(Servers):
+    """The members advertise the proxy's addresses, so no client can go around it."""
 
-    def __init__(self, directory: Path, count: int, cleanups: ExitStack) -> None:
-        self.directory, self.all = directory, range(count)
-        self.ports = [reserve_port(cleanups) for _ in self.all]
-        self.peers = [f"127.0.0.1:{reserve_port(cleanups)}" for _ in self.all]
-        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
-        self.proxy, self.peer_addresses = Proxy(self.ports), self.peers
+    def __init__(self, directory: Path, count: int, cleanups: ExitStack, program: str = "") -> None:
+        super().__init__(program or os.environ["RINGFENCED"], directory, count, cleanups)
         self.advertised: list[str] | None = None
-        self.program = os.environ["RINGFENCED"]
         # On a busy machine, slow syncs and short timeouts would cause elections without end.
         self.flags = [
             "--heartbeat-ms=400",
             "--election-timeout-ms-min=1500",
             "--election-timeout-ms-max=2000",
         ]
-        self.own_flags: list[list[str]] = [[] for _ in self.all]
-        has_memory = Path("/dev/shm").is_dir() and shutil.disk_usage("/dev/shm").free > 1 << 30
-        disks = tempfile.TemporaryDirectory(dir="/dev/shm" if has_memory else directory)
-        self.disks = Path(cleanups.enter_context(disks))
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        # The developer's own settings and logins must reach no program.
-        self.environment = {
-            name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE_")
-        }
-        self.environment["XDG_CONFIG_HOME"] = str(directory)
-        self.operator = {"RINGFENCE_ENDPOINTS": self.endpoints}
-        self.tls: ssl.SSLContext | None = None
-        self.headers: dict[str, str] = {}
-        cleanups.callback(self.proxy.close)
-        cleanups.callback(self.stop)
-
-    def data(self, member: int) -> Path:
-        return self.disks / f"data{member}"
 
     def command(self, member: int) -> list[str]:
         addresses = self.advertised or self.proxy.addresses
@@ -72,46 +42,12 @@ class Members:
         command = [self.program, *flags.split(), f"--data-dir={self.data(member)}"]
         return command + self.flags + self.own_flags[member]
 
-    def start(self, *members: int) -> None:
-        for member in members or self.all:
-            command = self.command(member)
-            with (self.directory / f"member{member}.log").open("ab") as log:
-                self.processes[member] = subprocess.Popen(
-                    command, env=self.environment, stdin=subprocess.PIPE, stdout=log, stderr=log
-                )
-        until(
-            "the members serve",
-            lambda: all(self.request(one, "GET", "/readyz")[0] == 200 for one in self.processes),
-        )
-
-    def stop(self, *members: int, how: int = signal.SIGKILL) -> None:
-        for member in members or list(self.processes):
-            with self.processes.pop(member) as process:
-                process.send_signal(how)
-                process.wait()
-
-    def hang(self, member: int, seconds: float) -> None:
-        self.processes[member].send_signal(signal.SIGSTOP)
-        time.sleep(seconds)
-        self.processes[member].send_signal(signal.SIGCONT)
+    def serves(self, member: int) -> bool:
+        return self.request(member, "GET", "/readyz")[0] == 200
 
     def until_caught_up(self, member: int) -> None:
         """A member answers a fresh read only when it follows the leader and has its entries."""
         until("the member is back", lambda: self.request(member, "GET", "/v1/locks/any")[0] == 200)
-
-    def request(self, member: int, method: str, path: str) -> tuple[int, bytes]:
-        address = f"127.0.0.1:{self.ports[member]}"
-        connection = http.client.HTTPConnection(address, timeout=PATIENCE_S)
-        if self.tls:
-            connection = http.client.HTTPSConnection(address, timeout=PATIENCE_S, context=self.tls)
-        try:
-            connection.request(method, path, headers={"Accept": "application/json", **self.headers})
-            answer = connection.getresponse()
-            return answer.status, answer.read()
-        except OSError as error:
-            return 503, str(error).encode()
-        finally:
-            connection.close()
 
     def api(self, method: str, path: str) -> Any:
         """Calls the HTTP API, and waits out an election."""
