@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import random_calls
 import stock_clients
+from storm_cluster import SERVERS
 from testbed import Failed
 from workshop import Broken, Unavailable, skip
 
@@ -25,6 +26,7 @@ def main() -> None:
     parser.add_argument("--faults", type=positive, default=1)
     parser.add_argument("--shrink", type=int, default=120)
     parser.add_argument("--only", choices=stock_clients.CONDITIONS)
+    parser.add_argument("--server", choices=SERVERS)
     options = parser.parse_args()
 
     parts = {}
@@ -34,7 +36,7 @@ def main() -> None:
             # Their load would disturb the clusters of the clients.
             wait(parts.values())
         if options.part != "calls":
-            for server in ("ringfence", "etcd"):
+            for server in [options.server] if options.server else list(SERVERS):
                 name = f"stock clients on {server}"
                 parts[name] = pool.submit(stock_clients.hold, server, options.only)
     failed = False

@@ -1,6 +1,9 @@
 """Runs the programs of docs/languages.md against a cluster whose members are killed.
 
 What they say is compared with what the cluster has.
+
+Arguments: the directory of the programs, a working directory, and any folders of docs/examples to
+run instead of all.
 """
 
 from __future__ import annotations
@@ -217,16 +220,20 @@ def main() -> None:
     binaries = Path(sys.argv[1]).resolve()
     directory = Path(sys.argv[2]).resolve()
     run = Run(Workshop(directory, ROOT / "proto"))
-    run.prepare(languages(ROOT / "docs/languages.md"))
-    if run.ready:
-        run.tell(f"ready: {', '.join(language.name for language in run.ready)}")
+    known = {language.name: language for language in languages(ROOT / "docs/languages.md")}
+    if unknown := set(sys.argv[3:]) - known.keys():
+        sys.exit(f"{min(unknown)} isn't one of {', '.join(known)}")
+    run.prepare([known[name] for name in dict.fromkeys(sys.argv[3:] or known)])
+    if ready := run.ready + run.by_etcd:
+        run.tell(f"ready: {', '.join(language.name for language in ready)}")
         cluster = Cluster(binaries, directory / "cluster")
         try:
             cluster.start()
             hold_over_http(run, cluster)
             lock_by_etcd(run, cluster)
-            take_turns(run, cluster)
-            lose_locks(run, cluster)
+            if run.ready:
+                take_turns(run, cluster)
+                lose_locks(run, cluster)
         except Failed as why:
             run.fail("the cluster does as it is told", why)
         finally:
