@@ -23,6 +23,27 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "No member knows a leader: nothing is written"}
 
+      # An outage may end before RingfenceNoLeader fires. No member counts one while all are down.
+      - alert: RingfenceOutage
+        expr: |
+          max by (job) (increase(ringfence_outages_total[10m])) > 0
+            or min_over_time((max by (job) (up{job="ringfence"}))[10m:5s]) == 0
+              and max by (job) (ringfence_leader) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+
+      # A member that crashes is back before RingfenceMemberDown fires. No runbook restarts one thrice.
+      - alert: RingfenceMemberRestarts
+        expr: changes(process_start_time_seconds{job="ringfence"}[15m]) > 2
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} restarted {{ $value }} times in 15 minutes"}
+
+      - alert: RingfenceNoSpareVoter
+        expr: max by (job) (ringfence_voters_spare) == 0 and max by (job) (ringfence_voters + ringfence_learners) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster stops if one more voter fails"}
+
       - alert: RingfenceMemberCutOff
         expr: |
           (ringfence_leader == 0 unless ringfence_recovering == 1 unless ringfence_removed == 1)
@@ -92,14 +113,17 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The disk of {{ $labels.instance }} is full: it takes no writes"}
 
+      # A range outlives a removed target, so this rule and others also ask for a current sample.
       - alert: RingfenceDiskFillsUp
-        expr: predict_linear(ringfence_disk_free_bytes[6h], 86400) < 0
+        expr: predict_linear(ringfence_disk_free_bytes[6h], 86400) < 0 and ringfence_disk_free_bytes
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "The disk of {{ $labels.instance }} will be full within a day"}
 
       - alert: RingfenceRecovering
-        expr: min_over_time(ringfence_recovering[5m]) == 1 unless ignoring (kind) ringfence_alarm{kind="quarantined"} == 1
+        expr: |
+          min_over_time(ringfence_recovering[5m]) == 1 and ringfence_recovering
+            unless ignoring (kind) ringfence_alarm{kind="quarantined"} == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has an empty disk, and doesn't take part yet"}
@@ -131,22 +155,27 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The state has {{ $value | humanizePercentage }} of its room"}
 
+      # A short burst stays in a rate for five minutes, so these two also look at the last minute.
       - alert: RingfenceRequestsFail
         expr: |
           sum by (job) (rate(ringfence_requests_total{outcome="failed"}[5m]))
             / sum by (job) (rate(ringfence_requests_total[5m])) > 0.01
+          unless sum by (job) (rate(ringfence_requests_total{outcome="failed"}[1m]))
+            <= 0.01 * sum by (job) (rate(ringfence_requests_total[1m]))
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "{{ $value | humanizePercentage }} of all requests fail"}
 
       - alert: RingfenceOverloaded
-        expr: sum by (job) (rate(ringfence_refusals_total{reason=~"OVERLOADED|RESOURCE_EXHAUSTED"}[5m])) > 1
+        expr: |
+          sum by (job) (rate(ringfence_refusals_total{reason=~"OVERLOADED|RESOURCE_EXHAUSTED"}[5m])) > 1
+          unless sum by (job) (rate(ringfence_refusals_total{reason=~"OVERLOADED|RESOURCE_EXHAUSTED"}[1m])) <= 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} requests a second are refused for want of room"}
 
       - alert: RingfenceWatchesBehind
-        expr: min_over_time(ringfence_watches_behind[10m]) > 0
+        expr: min_over_time(ringfence_watches_behind[10m]) > 0 and ringfence_watches_behind
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} watches of {{ $labels.instance }} don't keep up"}

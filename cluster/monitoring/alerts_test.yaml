@@ -175,3 +175,97 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: ringfence, instance: b, member: "5"}
             exp_annotations: {summary: "b can't reach member 5, but another member can"}
+
+  - name: an outage ends between two scrapes
+    interval: 15s
+    input_series:
+      - {series: 'ringfence_outages_total{job="ringfence", instance="a"}', values: "0x8 1x60"}
+      - {series: 'up{job="ringfence", instance="a"}', values: "1x70"}
+      - {series: 'ringfence_leader{job="ringfence", instance="a"}', values: "1x70"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RingfenceOutage}
+      - eval_time: 3m
+        alertname: RingfenceOutage
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence}
+            exp_annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+      - {eval_time: 15m, alertname: RingfenceOutage}
+
+  - name: one member misses a scrape, and later all do
+    interval: 15s
+    input_series:
+      - {series: 'up{job="ringfence", instance="a"}', values: "1 0 1x6 0 1x60"}
+      - {series: 'up{job="ringfence", instance="b"}', values: "1x8 0 1x60"}
+      - {series: 'ringfence_leader{job="ringfence", instance="b"}', values: "1x8 stale 1x60"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RingfenceOutage}
+      - eval_time: 3m
+        alertname: RingfenceOutage
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence}
+            exp_annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+      - {eval_time: 15m, alertname: RingfenceOutage}
+
+  - name: one member crashes eight times, and an operator restarts another twice
+    interval: 15s
+    input_series:
+      - {series: 'process_start_time_seconds{job="ringfence", instance="a"}', values: "0+20x8 160x80"}
+      - {series: 'process_start_time_seconds{job="ringfence", instance="b"}', values: "0x3 50x3 110x80"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RingfenceMemberRestarts
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, job: ringfence}
+            exp_annotations: {summary: "a restarted 8 times in 15 minutes"}
+      - {eval_time: 20m, alertname: RingfenceMemberRestarts}
+
+  - name: a lone member grows to two voters and a learner, which is promoted late
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_voters{job="ringfence", instance="a"}', values: "1x15 2x15 3x5"}
+      - {series: 'ringfence_learners{job="ringfence", instance="a"}', values: "0x15 1x15 0x5"}
+      - {series: 'ringfence_voters_spare{job="ringfence", instance="a"}', values: "0x31 1x5"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: RingfenceNoSpareVoter}
+      - eval_time: 30m
+        alertname: RingfenceNoSpareVoter
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence}
+            exp_annotations: {summary: "The cluster stops if one more voter fails"}
+      - {eval_time: 33m, alertname: RingfenceNoSpareVoter}
+
+  - name: requests fail for a minute, and later for good
+    interval: 15s
+    input_series:
+      - {series: 'ringfence_requests_total{job="ringfence", instance="a", outcome="ok"}', values: "0+1500x110"}
+      - {series: 'ringfence_requests_total{job="ringfence", instance="a", outcome="failed"}', values: "0x8 1500+1500x3 6000x47 7500+1500x40"}
+      - {series: 'ringfence_refusals_total{job="ringfence", instance="a", reason="OVERLOADED"}', values: "0x8 1500+1500x3 6000x47 7500+1500x40"}
+    alert_rule_test:
+      - {eval_time: 7m30s, alertname: RingfenceRequestsFail}
+      - {eval_time: 7m30s, alertname: RingfenceOverloaded}
+      - eval_time: 22m
+        alertname: RingfenceRequestsFail
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence}
+            exp_annotations: {summary: "50% of all requests fail"}
+      - eval_time: 22m
+        alertname: RingfenceOverloaded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence}
+            exp_annotations: {summary: "100 requests a second are refused for want of room"}
+
+  - name: two disks fill up, and one of the targets is removed
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_disk_free_bytes{job="ringfence", instance="a"}', values: "1000-5x70"}
+      - {series: 'ringfence_disk_free_bytes{job="ringfence", instance="b"}', values: "1000-5x2 stale"}
+      - {series: 'ringfence_watches_behind{job="ringfence", instance="b"}', values: "1x2 stale"}
+      - {series: 'ringfence_recovering{job="ringfence", instance="b"}', values: "1x2 stale"}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: RingfenceWatchesBehind}
+      - {eval_time: 6m, alertname: RingfenceRecovering}
+      - eval_time: 70m
+        alertname: RingfenceDiskFillsUp
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, job: ringfence}
+            exp_annotations: {summary: "The disk of a will be full within a day"}
