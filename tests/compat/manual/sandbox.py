@@ -41,14 +41,16 @@ def blocks(page: str) -> str:
 
 
 class Sandbox:
-    """A temporary checkout with built programs, a home, and three machines."""
+    """A temporary checkout with built programs, a home, and the machines rf1 to rf8."""
 
     def __init__(self, directory: Path, programs: Path) -> None:
         self.directory = directory
         self.checkout = directory / "checkout"
         # Other tests use 127.0.0.1, so they can't take a port while a member restarts.
         network = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}"
-        self.hosts = [f"{network}.{number}" for number in (1, 2, 3)]
+        self.hosts = [f"{network}.{number}" for number in range(1, 9)]
+        # No certificate names this address, as none names 127.0.0.1 in production.
+        self.localhost = f"{network}.100"
         self.ports = {usual: str(free_port(self.hosts[0])) for usual in PORTS}
         self.environment = {
             "PATH": os.environ["PATH"],
@@ -71,9 +73,9 @@ class Sandbox:
 
     def localise(self, text: str) -> str:
         """Substitutes hosts, ports and system directories."""
-        text = text.replace("127.0.0.1", self.hosts[0]).replace("0.0.0.0", "$host")
+        text = text.replace("127.0.0.1", self.localhost).replace("0.0.0.0", "$host")
         text = text.replace("=DNS:", "=IP:")
-        text = re.sub(r"rf([123])\.example\.net", lambda rf: self.hosts[int(rf[1]) - 1], text)
+        text = re.sub(r"rf([1-8])\.example\.net", lambda rf: self.hosts[int(rf[1]) - 1], text)
         text = re.sub(r"\b76\d\d\b", lambda port: self.ports[port[0]], text)
         return re.sub(PATH_START + r"/(etc|run|usr|var)/", r"./\1/", text)
 

@@ -22,7 +22,7 @@ done
 
 # Like the real one, it joins its arguments and passes none of the caller's settings on.
 ssh() (
-    cd "$MACHINES/${1#root@}"
+    cd "$MACHINES/${1#root@}" || exit 255
     unset "${!RINGFENCE_@}"
     HOME=$PWD
     eval "${*:2}"
@@ -42,7 +42,11 @@ scp() {
 }
 
 apt-get() {
-    [[ "$1 $2" == "install -y" && -e $3 ]]
+    [[ "$1 $2" == "install -y" && -e ${!#} ]]
+    if [[ -e etc/ringfence/node.toml ]]; then
+        if [[ -e run/pid ]]; then systemctl restart ringfenced; fi
+        return
+    fi
     local from=$MACHINES/checkout
     cp --no-dereference "$from"/target/debug/{ringfenced,ringfence} usr/bin
     cp "$from/cluster/systemd/ringfenced.service" etc/systemd/system
@@ -54,10 +58,17 @@ apt-get() {
 
 unit_setting() { sed -n "s/^$1=//p" etc/systemd/system/ringfenced.service; }
 
+# witness.sh replaces these two.
+after_start() { :; }
+after_stop() { :; }
+
 systemctl() {
     local name
     case $* in
     "start ringfenced" | "enable --now ringfenced")
+        if [[ -e run/pid ]]; then return 0; fi
+        # This address stands for 0.0.0.0, also in a file that came from another machine.
+        sed -i -E "s/^([a-z]+_listen = \")[^:]*/\1${PWD##*/}/" etc/ringfence/node.toml
         mkdir -p "var/lib/$(unit_setting StateDirectory)" run/credentials/ringfenced.service
         for name in $(unit_setting LoadCredential); do
             if [[ -e etc/credstore/$name ]]; then
@@ -67,11 +78,16 @@ systemctl() {
         # The server holds this lock until it has exited.
         flock --no-fork run/running $(unit_setting ExecStart) >>server.log 2>&1 &
         echo $! >run/pid
+        after_start
         ;;
-    "stop ringfenced")
+    "stop ringfenced" | "disable --now ringfenced")
+        if [[ ! -e run/pid ]]; then return 0; fi
         kill "$(<run/pid)"
         flock run/running true
+        rm -r run/pid run/credentials
+        after_stop
         ;;
+    "restart ringfenced") systemctl stop ringfenced && systemctl start ringfenced ;;
     *) return 1 ;;
     esac
 }
