@@ -23,14 +23,14 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "No member knows a leader: nothing is written"}
 
-      # An outage may end before RingfenceNoLeader fires. No member counts one while all are down.
+      # An outage may end before RingfenceNoLeader fires. A restart of all members resets the counter.
       - alert: RingfenceOutage
         expr: |
           max by (job) (increase(ringfence_outages_total[10m])) > 0
             or min_over_time((max by (job) (up{job="ringfence"}))[10m:5s]) == 0
               and max by (job) (ringfence_leader) > 0
         labels: {severity: warning}
-        annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+        annotations: {summary: "The cluster had an outage within the last 10 minutes"}
 
       # A member that crashes is back before RingfenceMemberDown fires. No runbook restarts one thrice.
       - alert: RingfenceMemberRestarts

@@ -188,7 +188,7 @@ tests:
         alertname: RingfenceOutage
         exp_alerts:
           - exp_labels: {severity: warning, job: ringfence}
-            exp_annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+            exp_annotations: {summary: "The cluster had an outage within the last 10 minutes"}
       - {eval_time: 15m, alertname: RingfenceOutage}
 
   - name: one member misses a scrape, and later all do
@@ -203,7 +203,7 @@ tests:
         alertname: RingfenceOutage
         exp_alerts:
           - exp_labels: {severity: warning, job: ringfence}
-            exp_annotations: {summary: "Writes stopped on some or all members within the last 10 minutes"}
+            exp_annotations: {summary: "The cluster had an outage within the last 10 minutes"}
       - {eval_time: 15m, alertname: RingfenceOutage}
 
   - name: one member crashes eight times, and an operator restarts another twice

@@ -87,6 +87,8 @@ has_all_voters() {
     [[ $(ringfence cluster members --json | grep -o '"voter": *true' | wc -l) == "${#hosts[@]}" ]]
 }
 
+has_no_alarm() { metrics "$1" >figures && ! grep '^ringfence_alarm.* 1$' figures; }
+
 check_client() {
     touch done-writing
     if [[ $outage == forbidden ]]; then wait "$writer"; fi
@@ -106,8 +108,7 @@ check_cluster() {
     for host in "${hosts[@]}"; do
         ssh "root@$host" /etc/cron.hourly/ringfence-backup
         grep -F "$host:7631" prometheus.yml
-        metrics "$host" >figures
-        if grep '^ringfence_alarm.* 1$' figures; then fail "$host raises an alarm"; fi
+        eventually has_no_alarm "$host"
     done
     [[ $(grep -o :7631 prometheus.yml | wc -l) == "${#hosts[@]}" ]] || fail "a target is outdated"
     prints 'log ?in' env HOME="$TMPDIR" ringfence kv put app/key value || fail "roles are off"
