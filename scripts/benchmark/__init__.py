@@ -1,6 +1,12 @@
 """Ringfence beside what people use now, measured on one machine. See scripts/bench, which builds what this runs.
 
-The rooms: `systems` starts and stops what is measured; `measuring` runs one workload and looks at the servers meanwhile; `rounds` lets the
-systems take turns; `curves` goes through sizes; `results` keeps what was measured; `targets` judges it; `table`, `comparison`, `charts`, `page` and
-`publish` show it. `full_run` measures everything on the published page. `distance` measures members in zones and regions.
+| Modules | Their job |
+|---|---|
+| `chosen`, `full_run` | List a run's parts: those of the options, or all of the published page |
+| `parts` | Runs the parts, and saves their `results` |
+| `same_client`, `java_client`, `distance`, `curves`, `failover`, `storm` | Measure one part each |
+| `turns` | Alternates between the sides of a comparison |
+| `measuring` | Runs one workload, and observes the servers |
+| `systems` | Starts and stops the servers |
+| `targets`, `table`, `page`, `publish` | Judge and show the results |
 """

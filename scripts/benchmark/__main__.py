@@ -7,10 +7,10 @@ from pathlib import Path
 from testbed import Failed
 
 from . import (
+    chosen,
     curves,
     distance,
     full_run,
-    java_client,
     page,
     results,
     rounds,
@@ -18,7 +18,6 @@ from . import (
     table,
     words,
 )
-from .measuring import disk_sync_ms
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
 from .systems.common import HOME, end_in_order
@@ -71,8 +70,8 @@ def arguments():
     given.own_rounds = given.rounds or 1
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
-    chosen = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves
-    given.full = given.publish and not chosen and given.clients == rounds.CLIENTS
+    chooses = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves
+    given.full = given.publish and not chooses and given.clients == rounds.CLIENTS
     if (given.resume or given.parts) and not given.full:
         parser.error("--resume and --parts need --publish, and no other option that chooses what to measure")
     prefixes = tuple(given.parts.split(",")) if given.parts else ()
@@ -98,41 +97,6 @@ def arguments():
     return given
 
 
-def measure(given):
-    """Curves, or what etcd's client gets, if that is asked for; else workloads. What was measured is saved as it comes, so that what is broken off isn't lost."""
-    sync_ms = disk_sync_ms()
-    # `scripts/release` leaves its programs in a directory of this name.
-    settings = {"rounds": given.rounds, "seconds": given.seconds, "shipped": given.programs.name == "shipped"}
-    found = {"machine": results.machine(sync_ms), "settings": settings}
-    if given.java_client:
-        run = java_client.measure(given.programs, given.versus, given.clients, given.rounds, given.seconds)
-        results.save({**found, "versions": run["versions"], "java_client": run}, given.json)
-        return
-    found["versions"] = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
-    found |= {"workloads": {}, "rounds": {}, "curves": {}, "same_client": {}, "distance": {}}
-    print(f"A sync of this disk takes {sync_ms:.2f} ms.", file=sys.stderr)
-    if given.curves:
-        del found["settings"]
-        for name in given.curves:
-            found["curves"][name] = curves.measure(name, given.names, given.programs, given.versus, given.minutes)
-            results.save(found, given.json)
-    elif given.setting:
-        timing = (given.rounds, given.seconds)
-        for name in given.setting:
-            rows = given.rows or distance.usual_rows(name)
-            found["distance"][name] = distance.measure(given, name, rows, (timing, timing))
-            results.save(found, given.json)
-    elif given.same_client:
-        found["same_client"] = same_client.measure(given, given.cases, given.seconds)
-        results.save(found, given.json)
-    else:
-        turns = rounds.measure(given.names, given.cases, given.rounds, given.seconds, given.programs, given.versus)
-        for found["rounds"], sync_ms in turns:
-            found["machine"] = results.machine(sync_ms)
-            found["workloads"] = rounds.medians(found["rounds"])
-            results.save(found, given.json)
-
-
 def main():
     given = arguments()
     end_in_order()
@@ -140,8 +104,8 @@ def main():
     try:
         if given.full:
             succeeded = full_run.measure(given)
-        elif not given.files:
-            measure(given)
+        elif not given.files and not chosen.measure(given):
+            raise Failed(f"A part has failed. The other figures are in {given.json}.")
     except Failed as error:
         raise SystemExit(str(error))
     everything = results.joined(given.files.split(",") if given.files else [given.json])

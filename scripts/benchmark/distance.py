@@ -6,16 +6,17 @@ A third of the clients sit beside each member, and call only that one.
 from __future__ import annotations
 
 import subprocess
-import sys
 from argparse import Namespace
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from . import turns
 from .measuring import NoResult, run
-from .rounds import NODES, medians, told
+from .rounds import medians
 from .systems.as_etcd import RingfenceAsEtcd
 from .systems.etcd import Etcd
 from .systems.setting import SETTINGS
@@ -78,7 +79,7 @@ def measure(
         "loops": loops,
     }
     rows = {key: row for key, row in ROWS.items() if key in keys}
-    measured = {}
+    measured: turns.Rounds = {}
     for secure in sorted({row.secure for row in rows.values()}):
         with ExitStack() as running:
             certs = certificates(given.programs, running) if secure else None
@@ -89,14 +90,15 @@ def measure(
                 warmup_s = ZOOKEEPER_QUICK_WARMUP_S if given.quick else ZOOKEEPER_WARMUP_S
                 systems.append(shared or WarmZooKeeper(given.versus, warmup_s, setting))
                 found["zookeeper_warmup_s"] = systems[-1].warmup_s
-            for system in reversed(systems):
-                running.callback(system.stop)
-                system.start(NODES)
-                if secure:
+            running.enter_context(turns.running(reversed(systems)))
+            if secure:
+                for system in systems:
                     subprocess.run([*system.command("put"), "--enable-logins"], check=True)
             for key, row in rows.items():
                 if row.secure == secure:
-                    measured[key] = in_turns(systems, row, *(latency if row.rate else loops))
+                    rounds, seconds = latency if row.rate else loops
+                    sides = {one.name: partial(turn, one, row, seconds) for one in systems}
+                    measured |= turns.take({key: sides}, rounds)
     return found | {"rows": medians(measured)}
 
 
@@ -107,32 +109,24 @@ def certificates(programs: Path, running: ExitStack) -> Path:
     return certs
 
 
-def in_turns(systems: list[Any], row: Row, rounds: int, seconds: int) -> dict[str, list[Any]]:
-    found: dict[str, list[Any]] = {system.name: [] for system in systems}
-    for turn in range(1, rounds + 1):
-        for system in systems if turn % 2 else reversed(systems):
-            own = row.own_client and system.name == "ringfence"
-            try:
-                result = run(
-                    system,
-                    row.workload,
-                    command=system.own_command(row.workload) if own else None,
-                    clients=row.clients,
-                    seconds=seconds,
-                    warmup=WARMUP_S,
-                    rate=row.rate,
-                    poisson_seed=turn if row.rate else None,
-                    keys=KEYS,
-                    value_bytes=row.value_bytes,
-                    keep=True,
-                )
-                if not result["ops"]:
-                    raise NoResult(f"{system.name} {row.workload}: no operation succeeded")
-            except NoResult as failed:
-                result = {"failed": str(failed)}
-            print(f"round {turn}: {system.name} {row.title}: {told(result)}", file=sys.stderr)
-            found[system.name].append(result)
-    return found
+def turn(system: Any, row: Row, seconds: int, number: int) -> turns.Figures:
+    own = row.own_client and system.name == "ringfence"
+    result: turns.Figures = run(
+        system,
+        row.workload,
+        command=system.own_command(row.workload) if own else None,
+        clients=row.clients,
+        seconds=seconds,
+        warmup=WARMUP_S,
+        rate=row.rate,
+        poisson_seed=number if row.rate else None,
+        keys=KEYS,
+        value_bytes=row.value_bytes,
+        keep=True,
+    )
+    if not result["ops"]:
+        raise NoResult(f"{system.name} {row.workload}: no operation succeeded")
+    return result
 
 
 def floor_ms(setting: dict[str, Any], row: Row) -> float:

@@ -13,23 +13,19 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
-import traceback
 from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
-from . import curves, distance, java_client, results, same_client, storm, turns
+from . import curves, distance, java_client, parts, results, same_client, storm, turns
 from .failover import BRIEF_LOOK_S
-from .measuring import disk_sync_ms
-from .rounds import Case
+from .parts import Results, Save, Skipped
+from .rounds import Case, medians
 from .systems import SYSTEMS
 from .systems.common import HOME
+from .systems.system import System
 from .warm import SharedZooKeeper
-
-Results = dict[str, Any]
 
 # The same-client comparisons have the targets, so only they get several rounds.
 ROUND_S, WARMUP_S = 2, 0.5
@@ -51,13 +47,8 @@ ZOOKEEPER_WARMUP_SIZES = {"clients": [64] * 3, "values": [256] * 3}
 PART_S_MAX = 8 * 60
 
 
-class Skipped(Exception):
-    """This machine can't measure the part."""
-
-
-def all_systems(given: Namespace) -> list[Any]:
-    classes: list[Any] = list(SYSTEMS.values())
-    return [system(given.programs, given.versus) for system in classes]
+def all_systems(given: Namespace) -> list[System]:
+    return [system(given.programs, given.versus) for system in SYSTEMS.values()]
 
 
 def in_setting(name: str, given: Namespace) -> Results:
@@ -87,7 +78,9 @@ def with_own_clients(given: Namespace) -> Results:
     systems = [given.zookeeper if one.name == "zookeeper" else one for one in all_systems(given)]
     cases = [Case.of(text, given.clients) for text in OWN_CLIENTS]
     seconds = given.seconds or ROUND_S
-    return {"workloads": turns.measure(systems, cases, given.own_rounds, seconds, WARMUP_S)}
+    with turns.running(systems):
+        found = turns.take(turns.of(systems, cases, seconds, WARMUP_S), given.own_rounds)
+    return {"workloads": medians(found)}
 
 
 def output_of(command: list[str], given: Namespace) -> tuple[str, int]:
@@ -178,45 +171,33 @@ def measure(given: Namespace) -> bool:
     """Measures the parts into the file `given.json`. Returns whether all of them succeeded."""
     warmup_s = distance.ZOOKEEPER_QUICK_WARMUP_S if given.quick else ZOOKEEPER_WARMUP_S
     given.zookeeper = SharedZooKeeper(given.versus, warmup_s)
+    found = resumed(given) if given.resume else begun(given)
+    if given.note is not None:
+        found["note"] = given.note
+    names = given.parts or [name for name in PARTS if name in found["run"]["missing"]]
+    signal.signal(signal.SIGALRM, time_out)
     try:
-        return measure_parts(given)
+        return parts.measure(
+            {name: partial(part, name, given) for name in names}, found, given.json
+        )
     finally:
         given.zookeeper.end()
 
 
-def measure_parts(given: Namespace) -> bool:
-    found = resumed(given) if given.resume else begun(given)
-    run, succeeded = found["run"], True
-    if given.note is not None:
-        found["note"] = given.note
-    results.save(found, given.json)
-    signal.signal(signal.SIGALRM, time_out)
-    for name in given.parts or [name for name in PARTS if name in run["missing"]]:
-        print(f"==> {name}", file=sys.stderr)
-        if name not in SHARE_ZOOKEEPER:
-            given.zookeeper.end()
-        start = time.monotonic()
-        signal.alarm(PART_S_MAX * max(1, (given.seconds or ROUND_S) * given.rounds // 6))
-        try:
-            measured = PARTS[name](given)
-            for section, figures in measured.items():
-                found[section] |= figures
-            problem = "; ".join(failures(measured))
-            succeeded &= not problem
-        except Skipped as why:
-            problem = f"skipped, because {why}"
-        except Exception as error:
-            traceback.print_exc()
-            given.zookeeper.end()
-            problem, succeeded = f"failed: {error}", False
-        finally:
-            signal.alarm(0)
-        run["missing"].pop(name, None)
-        run["missing"] |= {name: problem} if problem else {}
-        run["took_s"][name] = round(time.monotonic() - start)
-        results.save(found, given.json)
-        print(f"==> {name}: {problem or 'ok'}, {run['took_s'][name]} s", file=sys.stderr)
-    return succeeded
+def part(name: str, given: Namespace, save: Save) -> None:
+    """Measures a part within its time limit. The page needs every case of it."""
+    if name not in SHARE_ZOOKEEPER:
+        given.zookeeper.end()
+    signal.alarm(PART_S_MAX * max(1, (given.seconds or ROUND_S) * given.rounds // 6))
+    try:
+        measured = PARTS[name](given)
+    except Exception:
+        given.zookeeper.end()
+        raise
+    finally:
+        signal.alarm(0)
+    save(measured)
+    parts.require_all(measured)
 
 
 def time_out(*_: object) -> None:
@@ -225,16 +206,7 @@ def time_out(*_: object) -> None:
 
 
 def begun(given: Namespace) -> Results:
-    """Returns the results of a run that has measured nothing yet."""
-    versions = {system.name: system.version() for system in all_systems(given)}
-    return {section: {} for section in results.PARTS} | {
-        "machine": results.machine(disk_sync_ms()),
-        "versions": versions,
-        "settings": {
-            "rounds": given.rounds,
-            "seconds": given.seconds or ROUND_S,
-            "shipped": given.programs.name == "shipped",
-        },
+    return parts.begun(given, all_systems(given), given.seconds or ROUND_S) | {
         "run": {
             "server_sha256": hashlib.sha256(
                 (given.programs / "ringfenced").read_bytes()
@@ -267,13 +239,3 @@ def resumed(given: Namespace) -> Results:
     if changed := [f"{key} was {before[key]}" for key in before if before[key] != now[key]]:
         raise SystemExit(f"{given.json} is another run: {', '.join(changed)}.")
     return saved
-
-
-def failures(value: Any) -> Iterator[str]:
-    """Yields the first line of the error of each case without a result."""
-    if isinstance(value, dict):
-        if "failed" in value:
-            yield value["failed"].splitlines()[0]
-        value = list(value.values())
-    for one in value if isinstance(value, list) else []:
-        yield from failures(one)

@@ -9,18 +9,21 @@ import json
 import subprocess
 import sys
 import threading
-from contextlib import ExitStack, suppress
+from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any
 
 from testbed import Failed
 
+from . import turns
 from .measuring import TICKS, machine_time, used
-from .rounds import NODES, told
 from .systems.as_zookeeper import RingfenceAsZooKeeper
 from .systems.jars import class_path
+from .systems.system import System
 from .systems.zookeeper import QUIET, ZooKeeper
+from .turns import Figures, Rounds
 from .warm import WarmZooKeeper
 
 WORKLOADS = ["put", "get", "lock", "handoff", "watch"]
@@ -32,9 +35,6 @@ WARMUP_ROUNDS = 6
 WARM_WARMUP_ROUNDS = 3
 PREPARED_WITHIN_S = 300
 
-Figures = dict[str, float]
-Rounds = dict[str, dict[str, list[Figures]]]
-
 
 class Client:
     def __init__(self, classes: str, clients: int, seconds: int) -> None:
@@ -44,7 +44,7 @@ class Client:
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
-    def stop(self) -> None:
+    def close(self) -> None:
         self.process.kill()
         self.process.wait()
 
@@ -60,9 +60,7 @@ class Client:
             raise Failed("The Java client failed, or gave no result in time.")
         return line
 
-    def run(
-        self, title: str, system: RingfenceAsZooKeeper | ZooKeeper, workload: str, size: int = KEYS
-    ) -> Figures:
+    def run(self, system: System, workload: str, size: int, _round: int) -> Figures:
         def counters() -> list[float]:
             own = used([self.process.pid])[0]
             return [*used(system.pids)[:2], own, compiling(system.pids), *machine_time()]
@@ -83,7 +81,6 @@ class Client:
             # The client ends at its first error.
             "errors": 0,
         }
-        print(f"{title}: {system.name} {workload}, {size} nodes: {told(result)}", file=sys.stderr)
         return result
 
 
@@ -125,33 +122,29 @@ def measure(
         RingfenceAsZooKeeper(programs, versus),
         warm or ZooKeeper(programs, versus, classes),
     )
-    systems: list[RingfenceAsZooKeeper | ZooKeeper] = [ours, theirs]
+    systems = [ours, theirs]
     warmups = 1 if rounds == 1 else WARM_WARMUP_ROUNDS if warm else WARMUP_ROUNDS
     sized = {} if warm else SIZES
-    workloads: Rounds = {name: {ours.name: [], theirs.name: []} for name in WORKLOADS}
-    sizes: Rounds = {name: {str(size): [] for size in both} for name, both in sized.items()}
-    with ExitStack() as running:
-        for system in systems:
-            running.callback(system.stop)
-            system.start(NODES)
-        versions = {system.name: system.version() for system in systems}
-        client = Client(classes, clients, seconds)
-        running.callback(client.stop)
-        for turn in range(warmups + 1):
-            for name in WORKLOADS:
-                client.run("warm-up", theirs if turn < warmups else ours, name)
-        for turn in range(rounds):
-            for name in WORKLOADS:
-                for system in systems:
-                    workloads[name][system.name].append(
-                        client.run(f"round {turn + 1}", system, name)
-                    )
-            systems.reverse()
+    versions = {system.name: system.version() for system in systems}
+    with turns.running(systems), closing(Client(classes, clients, seconds)) as client:
+
+        def turns_of(*sides: System) -> dict[str, dict[str, turns.Turn]]:
+            return {
+                name: {one.name: partial(client.run, one, name, KEYS) for one in sides}
+                for name in WORKLOADS
+            }
+
+        print("The warm-up begins.", file=sys.stderr)
+        turns.take(turns_of(theirs), warmups)
+        turns.take(turns_of(ours), 1)
+        print("The measurement begins.", file=sys.stderr)
+        workloads = turns.take(turns_of(ours, theirs), rounds)
         # These come last, since their nodes would count as memory of the workloads above.
-        for turn in range(rounds):
-            for name, both in sized.items():
-                for size in sorted(both, reverse=turn % 2 == 1):
-                    sizes[name][str(size)].append(client.run(f"round {turn + 1}", ours, name, size))
+        by_size = {
+            name: {str(size): partial(client.run, ours, name, size) for size in both}
+            for name, both in sized.items()
+        }
+        sizes = turns.take(by_size, rounds)
     return {
         "versions": versions,
         "settings": {

@@ -1,20 +1,14 @@
-"""The systems take turns, several times: A B C A B C. So whatever the machine does meanwhile hits all of them."""
+"""The cases that a round measures, and the medians of several rounds."""
 
 import statistics
-import sys
-import time
 from dataclasses import dataclass
 
-from .measuring import NoResult, disk_sync_ms, run
-from .systems import SYSTEMS, WORKLOADS
+from .systems import WORKLOADS
 
 NODES = 3
 CLIENTS = 64
 # The same work for everybody: so many puts a second, which is what each can do on a small machine. What they remember of it is compared.
 SAME_WORK_RATE = 500
-# The host of a virtual machine lends it time for some minutes of work, and then keeps back up to half of the processors'. So whatever it disturbed
-# is measured again after a rest, for every system alike; of these tries, that which it disturbed least counts.
-STOLEN_AT_MOST, REST_S, TRIES = 0.05, 60, 3
 FIGURES = ["ops_per_s", "p50_ms", "p99_ms", "max_ms", "cpu_us_per_op", "disk_bytes_per_op", "resident_mib", "proportional_mib", "stolen"]
 
 
@@ -56,48 +50,7 @@ USUAL = [
 ]  # fmt: skip
 
 
-def measure(names, cases, rounds, seconds, programs, versus):
-    """Tells after each system's turn what there is so far: for each case, as text, the results of each system's rounds; and what a sync of the disk
-    takes, looked at before each turn, since that swings too. A case that a system doesn't know is left out. A single round is a quick look, and
-    takes what it gets."""
-    results, syncs = {str(case): {} for case in cases}, []
-    measured = undisturbed if rounds > 1 else attempt
-    for turn in range(rounds):
-        for name in names:
-            syncs.append(disk_sync_ms())
-            system = SYSTEMS[name](programs, versus)
-            try:
-                system.start(NODES)
-                for case in cases:
-                    if system.knows(case.workload):
-                        result = measured(system, case, seconds)
-                        results[str(case)].setdefault(name, []).append(result)
-                        print(f"round {turn + 1} of {rounds}: {name} {case}: {told(result)}", file=sys.stderr)
-            finally:
-                system.stop()
-            yield results, statistics.median(syncs)
-
-
-def undisturbed(system, case, seconds):
-    """A result; work at a rate is done only once, since what the servers remember of it is compared."""
-    tries = [attempt(system, case, seconds)]
-    while tries[-1].get("stolen", 0) > STOLEN_AT_MOST and len(tries) < TRIES and not case.rate:
-        print(f"{system.name} {case}: {told(tries[-1])}; again, after a rest of {REST_S} s", file=sys.stderr)
-        time.sleep(REST_S)
-        tries.append(attempt(system, case, seconds))
-    # One that came to no result counts before all.
-    return min(tries, key=lambda result: result.get("stolen", -1))
-
-
-def attempt(system, case, seconds, warmup=None):
-    try:
-        how = {"rate": case.rate, "connections": case.connections, "writers": case.writers}
-        return run(system, case.workload, clients=case.clients, seconds=seconds, warmup=warmup, **how)
-    except NoResult as failed:
-        return {"failed": str(failed)}
-
-
-def told(result):
+def told(result: dict) -> str:
     if "failed" in result:
         return f"FAILED: {result['failed']}"
     failures = f", {result['errors']} failed ({result['first_error']})" if result["errors"] else ""
@@ -105,7 +58,7 @@ def told(result):
     return f"{result['ops_per_s']:.0f} a second, p50 {result['p50_ms']:.2f} ms, p99 {result['p99_ms']:.2f} ms{failures}{stolen}"
 
 
-def medians(results):
+def medians(results: dict) -> dict:
     """For each case and system the medians of its rounds that came to a result; `rounds` says how many they were."""
     return {case: {name: middle(all_of) for name, all_of in systems.items()} for case, systems in results.items()}
 

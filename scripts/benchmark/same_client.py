@@ -5,7 +5,7 @@ Both run all the time and take turns of some seconds, so that whatever else the 
 from argparse import Namespace
 
 from . import turns
-from .rounds import CLIENTS, Case
+from .rounds import CLIENTS, Case, medians
 from .systems import Etcd
 from .systems.as_etcd import RingfenceAsEtcd
 
@@ -17,8 +17,10 @@ CASES += [Case(workload, CLIENTS, connections=1) for workload in ("put", "get", 
 def measure(given: Namespace, cases: list[Case], seconds: int, warmup_s: float | None = None) -> dict:
     """Returns the results' part `same_client`."""
     systems = [system(given.programs, given.versus) for system in (RingfenceAsEtcd, Etcd)]
+    with turns.running(systems):
+        found = turns.take(turns.of(systems, cases, seconds, warmup_s), given.rounds)
     return {
         "versions": {system.name: system.version() for system in systems},
         "settings": {"rounds": given.rounds, "seconds": seconds},
-        "workloads": turns.measure(systems, cases, given.rounds, seconds, warmup_s),
+        "workloads": medians(found),
     }

@@ -29,7 +29,7 @@ def judge(results):
         *(Row(*verdict) for verdict in client_targets.one_client(results)),
         *by_java_client(results["java_client"]),
         watchers(curves),
-        # A full run doesn't restart the servers between rounds, so their work differs.
+        # A full run doesn't begin with the same work on all servers.
         *same_work({} if results["run"] else workloads),
         more_work(curves),
         million_keys(curves),

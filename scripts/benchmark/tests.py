@@ -5,18 +5,20 @@ import random
 import tempfile
 import threading
 import unittest
+from functools import partial
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from . import distance_targets, page, publish, results
+from . import distance_targets, page, parts, publish, results, turns
+from .measuring import NoResult
 from .systems.setting import SETTINGS, Setting, delay_program
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def figures(p50_ms: float, p99_ms: float, ops_per_s: float = 180) -> dict[str, float]:
-    return {"p50_ms": p50_ms, "p99_ms": p99_ms, "ops_per_s": ops_per_s, "errors": 0}
+    return {"p50_ms": p50_ms, "p99_ms": p99_ms, "ops_per_s": ops_per_s, "errors": 0, "stolen": 0}
 
 
 def in_regions(**rows: dict[str, Any]) -> dict[str, Any]:
@@ -77,3 +79,31 @@ class Benchmark(unittest.TestCase):
         publish.publish(measured)
         self.assertEqual(publish.DOCUMENT.read_text(), (ROOT / publish.DOCUMENT).read_text())
         self.assertIn("<svg", page.html(measured))
+
+    def test_sides_alternate_and_go_on_after_a_turn_without_a_result(self) -> None:
+        order = []
+
+        def turn(side: str, number: int) -> turns.Figures:
+            order.append(side)
+            if (side, number) == ("b", 2):
+                raise NoResult("planned")
+            return figures(number, 9)
+
+        found = turns.take({"put": {side: partial(turn, side) for side in "ab"}}, 3)
+        self.assertEqual("".join(order), "abbaab")
+        self.assertEqual(found["put"]["b"], [figures(1, 9), {"failed": "planned"}, figures(3, 9)])
+
+    def test_a_part_that_fails_keeps_its_figures_and_stays_missing(self) -> None:
+        def part(measured: parts.Results, save: parts.Save) -> None:
+            save({"workloads": measured})
+            parts.require_all(measured)
+
+        both = {
+            "bad": partial(part, {"put": {"etcd": {"failed": "planned"}}}),
+            "good": partial(part, {"get": {"etcd": figures(1, 2)}}),
+        }
+        found = in_regions() | {"run": {"missing": dict.fromkeys(both, "not yet"), "took_s": {}}}
+        self.assertFalse(parts.measure(both, found, Path("saved.json")))
+        saved = results.read("saved.json")
+        self.assertEqual(list(saved["workloads"]), ["put", "get"])
+        self.assertEqual(saved["run"]["missing"], {"bad": "failed: planned"})

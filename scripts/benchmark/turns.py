@@ -3,27 +3,58 @@
 from __future__ import annotations
 
 import sys
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict
+from functools import partial
 from typing import Any
 
-from .rounds import NODES, Case, attempt, medians, told
+from .measuring import NoResult, run
+from .rounds import NODES, Case, told
+from .systems.system import System
+
+Figures = dict[str, Any]
+# Measures once. It takes the round's number, which counts from 1.
+Turn = Callable[[int], Figures]
+# For each case and each of its sides, the figures of every round.
+Rounds = dict[str, dict[str, list[Figures]]]
 
 
-def measure(
-    systems: list[Any], cases: list[Case], rounds: int, seconds: int, warmup_s: float | None = None
-) -> dict[str, Any]:
-    """Returns each case's medians by system. A system skips the workloads that it lacks."""
-    found: dict[str, dict[str, list[Any]]] = {str(case): {} for case in cases}
-    with ExitStack() as running:
+@contextmanager
+def running(systems: Iterable[System]) -> Iterator[None]:
+    with ExitStack() as cleanups:
         for system in systems:
-            running.callback(system.stop)
+            cleanups.callback(system.stop)
             system.start(NODES)
-        for turn in range(1, rounds + 1):
-            title = f"round {turn} of {rounds}"
-            for case in cases:
-                for system in systems if turn % 2 else reversed(systems):
-                    if system.knows(case.workload):
-                        result = attempt(system, case, seconds, warmup_s)
-                        print(f"{title}: {system.name} {case}: {told(result)}", file=sys.stderr)
-                        found[str(case)].setdefault(system.name, []).append(result)
-    return dict(medians(found))
+        yield
+
+
+def take(cases: Mapping[str, Mapping[str, Turn]], rounds: int) -> Rounds:
+    """Measures each side of each case once a round. Every other round reverses the sides."""
+    found: Rounds = {case: {side: [] for side in sides} for case, sides in cases.items()}
+    for number in range(1, rounds + 1):
+        for case, sides in cases.items():
+            for side in list(sides) if number % 2 else reversed(list(sides)):
+                try:
+                    result = sides[side](number)
+                except NoResult as why:
+                    result = {"failed": str(why)}
+                print(f"round {number} of {rounds}: {side} {case}: {told(result)}", file=sys.stderr)
+                found[case][side].append(result)
+    return found
+
+
+def of(
+    systems: Sequence[System], cases: Iterable[Case], seconds: int, warmup_s: float | None = None
+) -> dict[str, dict[str, Turn]]:
+    """Returns the turns of these systems. A system skips the workloads that it lacks."""
+
+    def turn(system: System, case: Case, _round: int) -> Figures:
+        return dict(run(system, **asdict(case), seconds=seconds, warmup=warmup_s))
+
+    return {
+        str(case): {
+            one.name: partial(turn, one, case) for one in systems if one.knows(case.workload)
+        }
+        for case in cases
+    }

@@ -3,7 +3,7 @@
 import statistics
 
 from .curves import STEADY_RATE
-from .rounds import CLIENTS, STOLEN_AT_MOST
+from .rounds import CLIENTS
 from .systems import TITLES
 from .table import COLUMNS, ratios
 from .targets import judge
@@ -47,7 +47,10 @@ def rounds(results: dict) -> str:
     text = f"Figures are medians of {many} rounds of {s['seconds']} s each."
     if results["run"]:
         return text + (warm or " ZooKeeper first runs one round that doesn't count.")
-    return f"{text} Rounds with over {STOLEN_AT_MOST:.0%} CPU steal were repeated, except at a fixed rate."
+    if s.get("alternating"):
+        return text
+    # Results that release 0.4 or an earlier one has saved.
+    return f"{text} Rounds with over 5% CPU steal were repeated, except at a fixed rate."
 
 
 def method(results: dict) -> list[str]:
