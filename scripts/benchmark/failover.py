@@ -10,9 +10,10 @@ from pathlib import Path
 
 from testbed import Failed, until
 
-from .systems import SYSTEMS, TITLES
+from .systems import TITLES, Etcd, ZooKeeper
 from .systems.common import end_in_order
 
+PEERS = {"etcd": Etcd, "zookeeper": ZooKeeper}
 NODES = 3
 # As in the example that does the same on Ringfence: before each time everything goes its way again, and then it is watched.
 CALM_S, LOOK_S, BRIEF_LOOK_S = 2, 8, 4
@@ -66,7 +67,7 @@ def one(system, clients, look_s):
 
 
 def measure(name, times, tight, versus, as_json, look_s):
-    system = SYSTEMS[name](None, versus)
+    system = PEERS[name](None, versus)
     system.tight = tight
     settings = "tight" if tight else "default"
     took, moved = [], 0
@@ -114,7 +115,7 @@ def main():
     given = parser.parse_args()
     end_in_order()
     for name in given.peers.split(","):
-        if name not in SYSTEMS or name == "ringfence":
+        if name not in PEERS:
             parser.error(f"{name} isn't known; peers are etcd and zookeeper")
         try:
             measure(name, given.times, given.tight, given.versus, given.json, BRIEF_LOOK_S if given.brief else LOOK_S)
