@@ -89,6 +89,18 @@ use_installed_tools() {
     PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
 }
 
+# Go's and Java's programs take longer to build than to run, so their tools optimise less.
+build_go_and_java_quickly() {
+    export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"
+    export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
+}
+
+# with_suites COMMAND…: lets a Python program import the suites' modules that install tools.
+with_suites() {
+    CLIENTS_DIRECTORY=$(realpath -m "$target/clients") \
+        PYTHONPATH=$PWD/tests/support:$PWD/tests/compat/languages:$PWD/tests/compat/clients "$@"
+}
+
 # gate COMMAND ARGUMENT…: hands this process over to the runner of scripts/gate/table.py.
 gate() {
     # rustup may have to install the toolchain first, which steps that run side by side would race for.

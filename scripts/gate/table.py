@@ -93,7 +93,7 @@ STEPS = [
 
     verify("format", TOOLS, "cargo fmt --all --check", "*.rs rustfmt.toml"),
     verify("gate", TOOLS, "python3 -B scripts/gate/test_gate.py", "scripts/gate/ .ci/"),
-    verify("shell", TOOLS, "shell_syntax", "scripts/ .ci/run"),
+    verify("lint", TOOLS, "lint", "scripts/ .ci/run tests/compat/", after="install"),
     verify("links", TOOLS, "scripts/manual links", "README.md CHANGELOG.md docs/"),
     # With --workspace, cargo builds the same dependencies as for scripts/test.
     verify("structure", NATIVE, "cargo test --locked --workspace --test lint",
@@ -102,15 +102,7 @@ STEPS = [
     verify("rustdoc", NATIVE, "document", RUST),
     verify("programs", TOOLS, "same_features", "*Cargo.toml Cargo.lock"),
     verify("versus", NATIVE, "versus", "src/tools/versus/", after="install"),
-    verify("languages", TOOLS, "scripts/languages check",
-           f"{SUITES} scripts/orders/ docs/languages.md docs/examples/ "
-           "tests/compat/clients/stubs/"),
     verify("page", TOOLS, "scripts/page check", f"{PAGE} scripts/orders/page/"),
-    verify("manual", TOOLS, "scripts/manual check",
-           "tests/compat/manual/ tests/compat/packaging/ scripts/gate/"),
-    verify("zookeeper", TOOLS, "scripts/zookeeper check", f"{ZOOKEEPER} scripts/benchmark/"),
-    verify("redis", TOOLS, "scripts/redis check", REDIS),
-    verify("etcd", TOOLS, "tests/compat/etcd/run check", ETCD),
     verify("release", TOOLS, "scripts/release check", f"{RELEASE} .github/ CHANGELOG.md"),
 
     Step("sample", "default", IDLE, "sample --seeds 4 --from 1", paths(BASE, SIMULATION),

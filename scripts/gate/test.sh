@@ -10,9 +10,7 @@ RINGFENCE_CLI=$(realpath -m "$binaries/ringfence")
 export RINGFENCED RINGFENCE_CLI
 # Tests of real clusters often wait, so two more of them than processors can run at once.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 2))}
-# Go's and Java's programs take longer to build than to run, so their tools optimise less.
-export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"
-export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
+build_go_and_java_quickly
 
 # `rust` leaves out the tests whose names contain one of these, and `slow-rust` runs them.
 slow=(faults:: operations:: patterns:: benchmarks:: conformance:: released:: http::history::

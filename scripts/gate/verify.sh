@@ -1,6 +1,7 @@
 # The environment and the longer commands of the verify steps in table.py.
 source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 use_installed_tools
+build_go_and_java_quickly
 
 # Each crate's introduction links to private modules, so rustdoc documents those too.
 export RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links"
@@ -44,11 +45,5 @@ versus() {
 
 licences() { find_deny && "$deny" --locked check --hide-inclusion-graph licenses bans sources; }
 
-# No other step runs the scripts for long measurements.
-shell_syntax() {
-    local file code=0
-    for file in $(grep -rlx '#!/usr/bin/env bash' .ci scripts) $(find scripts -name '*.sh'); do
-        bash -n "$file" || code=1
-    done
-    return "$code"
-}
+# lint [LANGUAGE…]
+lint() { with_suites python3 -B scripts/gate/lint.py "$@"; }
