@@ -96,7 +96,8 @@ class Sandbox:
                 start_new_session=True,
             )
         try:
-            with contextlib.suppress(subprocess.TimeoutExpired):
+            # After a signal too, the output below shows where the commands hung.
+            with contextlib.suppress(subprocess.TimeoutExpired, SystemExit, KeyboardInterrupt):
                 shell.wait(PATIENCE_S)
         finally:
             with contextlib.suppress(ProcessLookupError):

@@ -51,7 +51,7 @@ apt-get() {
     cp --no-dereference "$from"/target/debug/{ringfenced,ringfence} usr/bin
     cp "$from/cluster/systemd/ringfenced.service" etc/systemd/system
     install -Dt usr/share/ringfence "$from/cluster/monitoring/alerts.yaml"
-    mkdir etc/ringfence
+    mkdir -p etc/ringfence var/lib/ringfence
     sed -E "s/^(cluster|node_id|members) =/#&/; s/[$]host/${PWD##*/}/" \
         "$from/cluster/systemd/node.toml" >etc/ringfence/node.toml
 }
