@@ -30,7 +30,14 @@ as_client() {
         --credentials "$setup/client.token" --timeout 60s "$@"
 }
 
-write_under_lock() { as_client kv put "$1" value --holds "app/witness=$client_token" >/dev/null; }
+# Any change of leader can leave a write's outcome unknown (exit code 76). The command line leaves
+# the repeat to its caller, as docs/retries.md says. Every other error is final.
+write_under_lock() {
+    local deadline=$((SECONDS + 50))
+    until as_client kv put "$1" value --holds "app/witness=$client_token" >/dev/null; do
+        (($? == 76 && SECONDS < deadline)) || return 1
+    done
+}
 
 keep_writing() {
     local count=0
