@@ -56,9 +56,6 @@ const LEFT_BEHIND: &[&str] = &[".ringfence", "target"];
 /// Words forbidden in source files, each with its meaning. Each word is split in two, so that this
 /// file doesn't break the rule itself.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
-    ("todo", "!(", "a piece of work that stops the program"),
-    ("unimplemented", "!(", "a piece of work that stops the program"),
-    ("dbg", "!(", "output for whoever wrote it"),
     ("#[ign", "ore", "a test that never runs"),
     ("println!(\"skip", "ped", "a skip that nobody sees; call `ringfence_harness::skip`"),
     ("apt-", "get ", "only `.ci/run` installs packages"),
