@@ -76,6 +76,30 @@ installed_programs() {
     echo "${server%/*}"
 }
 
+# Sets `last_release` to a directory with the sources of the release in tests/compat/released/revision.
+unpack_last_release() {
+    local revision
+    revision=$(<tests/compat/released/revision)
+    last_release=$(realpath -m "$target/released/$revision")
+    [[ ! -d $last_release ]] || return 0
+    git cat-file -e "$revision^{commit}" 2>/dev/null ||
+        { say "This needs the commit $revision. Try: git fetch --unshallow" && return 1; }
+    mkdir -p "$last_release.part" && git archive "$revision" | tar -xC "$last_release.part" &&
+        mv "$last_release.part" "$last_release"
+}
+
+# Exports RINGFENCE_LAST_RELEASE, the directory of that release's programs. Builds them in the
+# current profile, unless the variable is set already.
+find_last_release() {
+    if [[ -z ${RINGFENCE_LAST_RELEASE-} ]]; then
+        unpack_last_release || return
+        cargo build --locked --profile "$profile" --manifest-path "$last_release/Cargo.toml" \
+            --target-dir "$last_release-build" --workspace --bin=ringfence{d,,-cluster} || return
+        RINGFENCE_LAST_RELEASE=$last_release-build/${binaries##*/}
+    fi
+    RINGFENCE_LAST_RELEASE=$(realpath "$RINGFENCE_LAST_RELEASE") && export RINGFENCE_LAST_RELEASE
+}
+
 # cargo, with the sources compiled for the simulated world. Only with `tokio_unstable` can a seed
 # decide tokio's random choices.
 cargo_simulated() {
