@@ -1,4 +1,4 @@
-# Runs .ci/run for each pull request, and all of its steps at night.
+# Runs .ci/run for each pull request, and the parts of `.ci/run all` at night and for a release.
 name: ci
 
 on:
@@ -6,6 +6,7 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -20,8 +21,14 @@ defaults:
 
 jobs:
   run:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: >-
+          ${{ fromJSON(github.event_name == 'pull_request' && '[""]'
+          || '["verify default long", "compat", "last-release", "search", "measure"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 300
     # .ci/run needs root on Debian. The tests mount volumes and make network namespaces, and their
     # killed processes need an init that reaps them.
     container:
@@ -31,7 +38,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The number of commits decides which steps have their turn.
+          # The part `last-release` builds an earlier commit.
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
@@ -52,6 +59,7 @@ jobs:
           rustup toolchain install
       # The nightly run fills this cache for the pull requests.
       - uses: actions/cache@v4
+        if: matrix.part == '' || startsWith(matrix.part, 'verify')
         with:
           path: |
             /usr/local/cargo/registry
@@ -62,4 +70,4 @@ jobs:
             target/madsim
           key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/sdk/bindings/Cargo.lock') }}
           restore-keys: cargo-
-      - run: .ci/run ${{ github.event_name != 'pull_request' && 'all' || '' }}
+      - run: .ci/run ${{ matrix.part && 'install' }} ${{ matrix.part }}

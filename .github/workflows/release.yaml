@@ -14,6 +14,9 @@ defaults:
     shell: bash
 
 jobs:
+  all-tests:
+    uses: ./.github/workflows/ci.yaml
+
   build:
     strategy:
       matrix:
@@ -54,7 +57,7 @@ jobs:
           if-no-files-found: error
 
   draft:
-    needs: build
+    needs: [all-tests, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -76,6 +76,8 @@ install_redis() {
         $(missing_packages php-redis php-symfony-lock php-illuminate-cache php-illuminate-redis)
 }
 
+install_measuring() { install_packages $(missing valgrind:valgrind); }
+
 install_packaging() {
     install_packages $(missing buildah:buildah mmdebstrap:mmdebstrap) &&
         install_conda api-server "kubectl kube-apiserver" kubernetes-server=1.34.3 kubernetes-client=1.34.3

@@ -106,14 +106,11 @@ class Job:
 
 
 class Run:
-    """With `strict`, a skip fails its step. `on_end` gets each step that has run to its end."""
+    """With `strict`, a skip fails its step."""
 
-    def __init__(
-        self, steps: list[Step], logs: Path, strict: bool, on_end: Callable[[Job], None]
-    ) -> None:
+    def __init__(self, steps: list[Step], logs: Path, strict: bool) -> None:
         logs.mkdir(parents=True, exist_ok=True)
         self.jobs = [Job(step, logs.resolve(), strict) for step in steps]
-        self.on_end = on_end
         self.unshown = list(self.jobs)
         self.followed: Job | None = None
         self.interrupts: list[int] = []
@@ -135,8 +132,8 @@ class Run:
 
     def advance(self) -> None:
         for nth, job in enumerate(self.jobs):
-            if job.is_running() and job.collect():
-                self.on_end(job)
+            if job.is_running():
+                job.collect()
             if job.process or job.ended:
                 continue
             earlier = [other for other in self.jobs[:nth] if not other.ended]

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
-from fnmatch import fnmatchcase
-
-# CI runs a step whose inputs are unchanged for one of this many commits.
-TURNS = 5
 
 
 class Lane(Enum):
@@ -29,33 +25,22 @@ COMPILERS = (Lane.NATIVE, Lane.SIMULATED, Lane.TOOLS)
 @dataclass(frozen=True)
 class Step:
     name: str
-    # One of install, verify, build, default, compat and long. It also selects the shell functions.
+    # `build`, or one of the tiers in main.py. It also selects the shell functions.
     tier: str
     lane: Lane
     # A line of Bash, without `set -e`.
     command: str
-    # The files that the step is there to test: paths, patterns, or folders with a final slash.
-    inputs: tuple[str, ...] = ()
     # These steps run first. If one fails, this step fails without running.
     needs: tuple[str, ...] = ()
     # This step waits for these steps, if the run has them.
     after: tuple[str, ...] = ()
-    # The install step that CI adds for this step.
-    installs: str = "install"
-    # CI runs a step with a turn only if its inputs have changed, or its turn has come.
-    turn: int | None = None
+    # Whether plain `.ci/run` asks for this step.
+    always: bool = True
 
     def waits_for(self, other: Step) -> bool:
         if other.lane in COMPILERS and self.lane not in COMPILERS:
             return True
         return other.name in (*self.needs, *self.after)
-
-    def reads(self, path: str) -> bool:
-        return any(matches(pattern, path) for pattern in self.inputs)
-
-
-def matches(pattern: str, path: str) -> bool:
-    return path.startswith(pattern) if pattern.endswith("/") else fnmatchcase(path, pattern)
 
 
 def with_needs(table: list[Step], names: set[str]) -> list[Step]:

@@ -16,9 +16,8 @@ build_go_and_java_quickly
 slow=(faults:: operations:: patterns:: benchmarks:: conformance:: released:: http::history::
     etcd::mixed_clients:: power_cut)
 # The step `applications` takes these from `slow-rust`. Their subjects lie above the client, and the
-# step `patterns` simulates the sagas' promises in every run.
-applications=(patterns::{gateway{,_failures,_rules},upstreams}:: cli::benchmarks::
-    patterns::sagas{,_fleet,_format_2,_over_http,_stuck,_working_day}::)
+# step `patterns` simulates their promises in every run.
+applications=(patterns:: cli::benchmarks::)
 
 python() { PYTHONPATH=$python_path PYTHONDONTWRITEBYTECODE=1 python3 "$@"; }
 cargo_test() { cargo test --locked --no-fail-fast "$@"; }
@@ -40,6 +39,12 @@ build_default_tests() {
     MALLOC_CONF=$rustc_malloc nice cargo build --locked --bins --tests $tests_build && build_programs
 }
 build_all_tests() { cargo build --locked --workspace --bins --tests && build_programs; }
+# These tests of the product lie in the test tools' crates.
+crashes=(--workspace --test={cuts,file_size,short})
+build_slow_tests() {
+    cargo build --locked --bins --tests && cargo_test "${crashes[@]}" --no-run && build_programs
+}
+crash_tests() { with_own_tmp cargo_test "${crashes[@]}"; }
 # Without --tests, cargo would also build every example. Clippy checks those.
 quick_tests() { cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}" "$@"; }
 # The unit tests mostly wait for timers, so they run beside the others.
@@ -55,8 +60,9 @@ slow_tests() {
     with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}" --skip=faults::overloaded::
 }
 application_tests() { with_own_tmp cargo_test --tests -- "${applications[@]}"; }
+application_sample() { with_own_tmp cargo_test --tests -- patterns::{gateway,sagas,shards,streams,view}::; }
 # These loads take every processor. Beside other tests, a starved leader misses its heartbeats.
-overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- faults::overloaded:: --test-threads=1; }
+overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- "faults::overloaded::${1-}" --test-threads=1; }
 
 # Runs the tests of the crates that aren't default members.
 tool_tests() {
@@ -70,11 +76,12 @@ tool_tests() {
 # Power cuts must lose data when a rule of the disk code is broken. `test-tools` has the unbroken ones.
 broken_disk() { cargo_test --workspace --features ringfence-power/broken-rules --test cuts "$@"; }
 
+# torture [SEED]
 torture() {
     if ((EUID != 0)) || ! hash ip tc iptables-restore 2>/dev/null; then
         skip "torture's network and disk faults need root, ip, tc and iptables"
     fi
-    RINGFENCE_PROFILE=dev scripts/torture --minutes 2 --seed 1
+    RINGFENCE_PROFILE=dev scripts/torture --minutes 2 --seed "${1-1}"
 }
 
 # Optimising would take longer than these seeds. SAMPLE_BUILD='' selects the long tier's build.
@@ -87,3 +94,33 @@ pattern_seeds() {
     done
     return "$code"
 }
+
+# Locks, fenced transactions, and the end of a former holder's work; and the tests in Node.
+package_sample() {
+    local node="test_node.py and not kit and not tracer"
+    scripts/packages test -k "test_locks.py or test_fenced.py or test_cancellation.py or ($node)"
+}
+
+benchmark_tests() {
+    python -m unittest benchmark.tests && scripts/zookeeper classpath scripts/benchmark/Load.java
+}
+
+upgrade_last_release() { find_last_release && scripts/upgrade --from "$RINGFENCE_LAST_RELEASE/ringfenced"; }
+
+# Runs the release's own tests of its command line, with that command line and today's server.
+released_cli() {
+    unpack_last_release && find_last_release || return
+    RINGFENCE_CLI=$RINGFENCE_LAST_RELEASE/ringfence with_own_tmp cargo_test --workspace --test e2e \
+        --manifest-path "$last_release/Cargo.toml" --target-dir "$last_release-build" \
+        -- cli::{commands,holding,once}::
+}
+
+fresh_seed() {
+    local seed=${FRESH_SEED:-$((RANDOM * 32768 + RANDOM + 1))}
+    say "To repeat this step, set FRESH_SEED=$seed"
+    echo "$seed"
+}
+fresh_properties() { PROPTEST_RNG_SEED=$(fresh_seed) cargo_test --workspace --test properties; }
+
+# The figures of such a run mean nothing. It only shows that the script still works.
+unoptimised() { RINGFENCE_PROFILE=dev RINGFENCE_BINARIES=${RINGFENCED%/*} "$@"; }

@@ -14,62 +14,50 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-import selection
-from step import TURNS, matches
+from main import PARTS
+from step import with_needs
 from table import STEPS
 
 HERE = Path(__file__).resolve().parent
 # Long, so that a slow machine fails nothing.
 PATIENCE_S = 300
-CHECKS = [step for step in STEPS if step.tier not in ("install", "build")]
-
-
-def selected_by(path: str) -> set[str]:
-    return {step.name for step in STEPS if step.turn is not None and step.reads(path)}
+ALWAYS = {step.name for step in with_needs(STEPS, {step.name for step in STEPS if step.always})}
 
 
 class Table(unittest.TestCase):
-    def setUp(self) -> None:
-        # A source archive has no repository.
-        self.files = selection.files() or [
-            f"{folder}/{name}"[2:]
-            for folder, _, names in os.walk(".")
-            for name in names
-            if not folder.startswith(("./target", "./.ringfence"))
-        ]
-
-    def test_every_tracked_file_is_the_input_of_a_step(self) -> None:
-        unread = [path for path in self.files if not any(step.reads(path) for step in CHECKS)]
-        self.assertEqual(unread, [])
-
-    def test_every_input_exists(self) -> None:
-        for pattern in {pattern for step in STEPS for pattern in step.inputs}:
-            self.assertTrue(any(matches(pattern, path) for path in self.files), pattern)
-            self.assertFalse(matches(pattern, "any/file"), pattern)
-
     def test_a_step_stands_below_those_that_it_waits_for(self) -> None:
         for nth, step in enumerate(STEPS):
             above = {other.name for other in STEPS[:nth]}
             self.assertNotIn(step.name, above)
             self.assertLessEqual({*step.needs, *step.after}, above, step.name)
             self.assertEqual([one.name for one in STEPS[nth:] if step.waits_for(one)], [])
-        installs = {step.name for step in STEPS if step.tier == "install"}
-        self.assertEqual({step.installs for step in STEPS}, installs)
 
-    def test_a_change_of_the_redis_protocol_selects_its_suites(self) -> None:
-        selected = selected_by("src/protocols/redis/lib.rs")
-        self.assertIn("redis", selected)
-        self.assertFalse(selected & {"zookeeper", "page", "packages", "release"})
-        self.assertIn("redis-seeds", {step.name for step in CHECKS if step.turn is None})
-
-    def test_a_change_of_the_engine_selects_no_suite_of_other_peoples_clients(self) -> None:
-        expected = {"broken-disk", "determinism", "overload", "torture"}
-        self.assertEqual(selected_by("src/engine/raft/lib.rs"), expected)
-
-    def test_every_run_guards_the_safety_promises(self) -> None:
-        guards = {"seeds", "simulation", "slow-rust", "test-tools", "clients"}
+    def test_every_run_guards_the_safety_promises_and_the_released_interfaces(self) -> None:
+        guards = {"seeds", "simulation", "slow-rust", "test-tools/sample", "clients/sample"}
+        guards |= {"verify/released-crates", "verify/released-apis", "released-programs"}
         guards |= {step.name for step in STEPS if step.tier in ("verify", "default")}
-        self.assertLessEqual(guards, {step.name for step in STEPS if step.turn is None})
+        rest = {"verify/rustdoc", "verify/rustdoc-simulated", "verify/versus"}
+        self.assertEqual(guards - ALWAYS, rest)
+
+    def test_every_run_samples_each_suite_of_the_products_behaviour(self) -> None:
+        suites = {step.name for step in STEPS if step.tier in ("compat", "long")}
+        unsampled = {name for name in suites if not {name, f"{name}/sample"} & ALWAYS}
+        of_tools = {"bench", "broken-disk", "bug-bank", "determinism"}
+        # test-tools/sample has a round of torture, and `manual` follows the operators' first guide.
+        self.assertEqual(unsampled - of_tools, {"doctests", "release", "runbooks", "torture"})
+
+    def test_every_run_does_without_history_and_fresh_seeds(self) -> None:
+        for step in STEPS:
+            if step.name in ALWAYS:
+                self.assertNotRegex(step.command, "fresh|last_release|semver|baseline")
+
+    def test_all_has_every_tier(self) -> None:
+        self.assertEqual({step.tier for step in STEPS}, {*PARTS, "build", "samples"})
+
+    def test_the_workflow_runs_every_part_of_all(self) -> None:
+        workflow = Path(".github/workflows/ci.yaml").read_text(encoding="utf-8")
+        [parts] = re.findall(r"\|\| '\[(.*)\]'", workflow)
+        self.assertEqual({"install", *re.findall(r"[\w-]+", parts)}, set(PARTS))
 
     def test_some_step_runs_each_part_of_the_clients_suite(self) -> None:
         main = Path("tests/compat/clients/main.py").read_text(encoding="utf-8")
@@ -77,21 +65,14 @@ class Table(unittest.TestCase):
         commands = [step.command for step in STEPS if "languages clients" in step.command]
         self.assertLessEqual(set(re.findall(r"\w+", parts)), set(" ".join(commands).split()))
 
-    def test_every_step_has_a_turn_that_comes(self) -> None:
-        for step in CHECKS:
-            runs = [selection.decide(step, "same", "same", turn)[0] for turn in range(TURNS)]
-            self.assertIn(True, runs, step.name)
-
 
 class Fake(unittest.TestCase):
-    """Runs main.py in a repository of its own, with a table of small steps."""
+    """Runs main.py in a directory of its own, with a table of small steps."""
 
     def setUp(self) -> None:
         self.root = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.root)
         shutil.copytree(HERE, self.root / "gate")
-        (self.root / ".ci").mkdir()
-        self.write(".gitignore", "/target/\n")
         for tier in ("install", "verify", "test"):
             self.write(f"gate/{tier}.sh", "await() { until [[ -e $1 ]]; do sleep 0.02; done; }")
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.root)}
@@ -197,69 +178,24 @@ class Selection(Fake):
     def setUp(self) -> None:
         super().setUp()
         self.table(
-            '"install", "install", TOOLS, "true"',
-            '"install-more", "install", TOOLS, "true"',
-            '"always", "default", REAL, "true"',
-            '"suite", "compat", REAL, "test ! -e broken", ("*.txt",), turn=0, '
-            'installs="install-more"',
-        )
-        self.write("input.txt", "1")
-        self.git("init")
-        self.commit()
-
-    def git(self, *words: str) -> None:
-        command = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", *words]
-        subprocess.run(
-            command, cwd=self.root, env=self.environment, capture_output=True, check=True
+            '"verify/lint", "verify", TOOLS, "true"',
+            '"suite/sample", "samples", REAL, "false"',
+            '"suite", "compat", REAL, "true", always=False',
+            '"fresh", "search", REAL, "true", always=False',
         )
 
-    def commit(self) -> None:
-        self.git("add", ".")
-        self.git("commit", "--allow-empty", "-m", "A change")
+    def test_a_failed_step_fails_every_run(self) -> None:
+        for _ in range(2):
+            output = self.finish(self.start("ci"), 1, "1 passed, 1 failed")
+            self.assertIn(".ci/run suite/sample\n", output)
 
-    def assert_selected(self, why: str) -> None:
-        output = self.finish(self.start("ci", "--list"), 0, "steps: .*install-more always suite")
-        self.assertIn(f"selected: suite: {why}", output)
+    def test_all_runs_whole_suites_and_can_run_in_parts(self) -> None:
+        self.finish(self.start("ci", "all", "--list"), 0, "steps: verify/lint suite fresh")
+        self.finish(self.start("ci", "search", "--list"), 0, "steps: fresh")
 
-    def assert_left_out(self) -> None:
-        output = self.finish(self.start("ci"), 0, "2 passed, 0 failed")
-        self.assertIn("left out: suite: it has passed with the same inputs", output)
-
-    def test_a_step_runs_without_a_record_after_a_change_and_in_its_turn(self) -> None:
-        self.finish(self.start("ci"), 0, "4 passed, 0 failed")
-        self.assert_selected(".ci/passed has no pass")
-        self.finish(self.start("ci", "all"), 0, "4 passed, 0 failed")
-        self.write("unrelated", "")
-        self.assert_left_out()
-        self.write("input.txt", "2")
-        self.assert_selected("its inputs have changed")
-        self.write("input.txt", "1")
-        self.write("new.txt", "")
-        self.assert_selected("its inputs have changed")
-        (self.root / "new.txt").unlink()
-        for _ in range(TURNS - 1):
-            self.commit()
-        self.assert_selected("it has its turn")
-
-    def test_a_failure_erases_the_record_and_a_repetition_completes_it(self) -> None:
-        self.finish(self.start("ci", "all"), 0, "4 passed, 0 failed")
-        self.write("broken", "")
-        output = self.finish(self.start("ci", "all"), 1, "3 passed, 1 failed")
-        self.assertIn(".ci/run --record suite\n", output)
-        self.assert_selected(".ci/passed has no pass")
-        (self.root / "broken").unlink()
-        self.finish(self.start("ci", "--record", "suite"), 0, "1 passed, 0 failed")
-        self.assert_left_out()
-
-    def test_all_steps_run_without_the_whole_history(self) -> None:
-        self.finish(self.start("ci", "all"), 0, "4 passed, 0 failed")
-        self.commit()
-        self.git("clone", "--depth=1", "--bare", self.root.as_uri(), "shallow")
-        shutil.copy(self.root / "shallow/shallow", self.root / ".git")
-        self.assert_selected("git's history is shallow or missing")
-        shutil.rmtree(self.root / ".git")
-        self.environment["GIT_CEILING_DIRECTORIES"] = str(self.root.parent)
-        self.assert_selected("git's history is shallow or missing")
+    def test_released_names_and_flags_are_accepted(self) -> None:
+        self.finish(self.start("ci", "--record", "verify/redis", "suite"), 0, "2 passed, 0 failed")
+        self.finish(self.start("verify", "shell", "etcd"), 0, "1 passed, 0 failed")
 
 
 if __name__ == "__main__":
