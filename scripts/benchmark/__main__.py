@@ -1,6 +1,7 @@
 """What the command line asks for. See scripts/bench."""
 
 import argparse
+import os
 import sys
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from . import (
     curves,
     distance,
     full_run,
+    last_release,
     page,
     results,
     rounds,
@@ -36,6 +38,16 @@ def names_of(known):
     return parse
 
 
+def choose_last_release(parser: argparse.ArgumentParser, given: argparse.Namespace) -> None:
+    for other in ("setting", "same_client", "java_client", "curves", "publish"):
+        if getattr(given, other):
+            parser.error(f"--last-release can't be combined with --{other.replace('_', '-')}")
+    given.released = Path(os.environ["RINGFENCE_LAST_RELEASE"]).resolve()
+    given.workloads = given.workloads or last_release.WORKLOADS
+    given.rounds = given.rounds or (1 if given.quick else last_release.PAIRS)
+    given.seconds = given.seconds or last_release.SECONDS
+
+
 def arguments():
     parser = argparse.ArgumentParser(prog="scripts/bench", add_help=False)
     parser.add_argument("--peers")
@@ -48,6 +60,7 @@ def arguments():
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--same-client", action="store_true")
     parser.add_argument("--java-client", action="store_true")
+    parser.add_argument("--last-release", action="store_true")
     parser.add_argument("--curves", nargs="?", const=",".join(curves.NAMES))
     parser.add_argument("--hours", type=float, default=1)
     parser.add_argument("--minutes", type=float)
@@ -67,6 +80,8 @@ def arguments():
         parser.error("--rows needs --setting")
     if "tls-own" in (given.rows or []) and given.setting != ["machine"]:
         parser.error("tls-own needs --setting machine, because Ringfence's client would reach the leader without delay")
+    if given.last_release and not given.files:
+        choose_last_release(parser, given)
     given.own_rounds = given.rounds or 1
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
@@ -121,7 +136,9 @@ def main():
         print(table.distance(everything["distance"]))
     if everything["curves"]:
         print(table.curves(everything["curves"]))
-    print("\n" + table.targets(everything, only_measured=bool(given.setting)))
+    if everything["last_release"]:
+        print(table.releases(everything["last_release"]))
+    print("\n" + table.targets(everything, only_measured=bool(given.setting or given.last_release)))
     given.page.parent.mkdir(parents=True, exist_ok=True)
     given.page.write_text(page.html(everything))
     print(f"\nThe page is {given.page}.", file=sys.stderr)

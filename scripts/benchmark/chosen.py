@@ -6,7 +6,7 @@ import sys
 from argparse import Namespace
 from functools import partial
 
-from . import curves, distance, java_client, parts, same_client, turns
+from . import curves, distance, java_client, last_release, parts, same_client, turns
 from .parts import Part, Save
 from .rounds import medians
 from .systems import SYSTEMS
@@ -49,6 +49,11 @@ def growth(name: str, given: Namespace, save: Save) -> None:
 
 
 def parts_of(given: Namespace) -> dict[str, Part]:
+    if given.last_release:
+        return {
+            f"last-release-{name}": partial(last_release.measure, name, given)
+            for name in given.names
+        }
     if given.java_client:
         return {"java-client": partial(with_java_client, given)}
     if given.curves:
@@ -62,7 +67,9 @@ def parts_of(given: Namespace) -> dict[str, Part]:
 
 def measure(given: Namespace) -> bool:
     """Measures the parts into the file `given.json`. Returns whether all of them succeeded."""
-    found = parts.begun(given, [] if given.java_client else systems_of(given), given.seconds)
+    # These two need no etcd, and save their versions themselves.
+    systems = [] if given.java_client or given.last_release else systems_of(given)
+    found = parts.begun(given, systems, given.seconds)
     print(f"A sync of this disk takes {found['machine']['sync_ms']:.2f} ms.", file=sys.stderr)
     if given.curves:
         # Curves have their own timing.

@@ -2,11 +2,10 @@
 
 from html import escape
 
-from . import distance_report, java_client_report, words
+from . import distance_report, java_client_report, last_release, words
 from .charts import DARK, LIGHT, STYLE
 from .curves import STEADY
 from .pictures import of_curve, of_failover, of_workloads
-
 
 
 def variables(colours: dict[str, str]) -> str:
@@ -63,6 +62,9 @@ def sections(results):
     if results["java_client"]:
         yield f"<h2>{escape(java_client_report.TITLE)}</h2>\n"
         yield from introduced(java_client_report.tables(results["java_client"]))
+    if clients := results["last_release"]:
+        yield f"<h2>{last_release.TITLE}</h2>\n"
+        yield table(last_release.HEAD, last_release.rows(clients))
     waits = of_failover(results)
     if waits:
         yield "<h2>When the leader is lost</h2>\n" + "".join(chart.svg(alone=False) for chart in waits)

@@ -42,7 +42,7 @@ def commit():
 
 
 # What is measured, of which a later file counts instead of an earlier one.
-PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "distance", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
+PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "distance", "last_release", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
 
 
 def joined(files):

@@ -1,5 +1,6 @@
 """What is printed."""
 
+from . import last_release
 from .distance import ROWS, floor_ms
 from .distance_report import delays, in_order
 from .systems import TITLES
@@ -46,6 +47,14 @@ def java_client(run: dict) -> str:
     lines = ["Both called through ZooKeeper's Java client:", workloads(run["workloads"])]
     for name, sizes in run["sizes"].items():
         lines += [f"{f'{size} {name}':<{CASE}}{'Ringfence':<11}{row(of)}" for size, of in sizes.items()]
+    return "\n".join(lines)
+
+
+def releases(clients: dict) -> str:
+    lines = [f"{last_release.TITLE}:"]
+    for case, *cells in [last_release.HEAD, *last_release.rows(clients)]:
+        widths = (max(10, len(title) + 2) for title in last_release.HEAD[1:])
+        lines.append(case.ljust(CASE) + "".join(map(str.rjust, cells, widths)))
     return "\n".join(lines)
 
 

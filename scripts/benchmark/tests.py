@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from . import distance_targets, page, parts, publish, results, turns
+from . import distance_targets, last_release, page, parts, publish, results, turns
 from .measuring import NoResult
 from .systems.setting import SETTINGS, Setting, delay_program
 
@@ -107,3 +107,10 @@ class Benchmark(unittest.TestCase):
         saved = results.read("saved.json")
         self.assertEqual(list(saved["workloads"]), ["put", "get"])
         self.assertEqual(saved["run"]["missing"], {"bad": "failed: planned"})
+
+    def test_a_loss_against_the_last_release_shows_through_noise(self) -> None:
+        new: list[turns.Figures] = [figures(2, 3, rate) for rate in (90, 900, 550)]
+        old = [figures(1, 3, rate) for rate in (7, 100, 1000, 500)]
+        sides = {"ringfence": [{"failed": "planned"}, *new], last_release.NAME: old}
+        wanted = ["0.90", "2.00", "1.00", "no result", "2 of 3", "0 / 0"]
+        self.assertEqual(last_release.cells(sides), wanted)
