@@ -54,6 +54,7 @@ def go(program: str) -> list[str]:
         "go mod init locks",
         f"go get {packages}",
         "go build -mod=mod -buildvcs=false -o program",
+        "go vet",
     ]
     return [str(once(program, commands) / "program")]
 
