@@ -67,7 +67,7 @@ def measure(parts: Mapping[str, Part], found: Results, file: Path) -> bool:
             run["missing"] |= {name: problem} if problem else {}
             run["took_s"][name] = took_s
             save({})
-        print(f"==> {name}: {problem or 'ok'}, {took_s} s", file=sys.stderr)
+        print(f"==> {name}: {problem or 'done'}, {took_s} s", file=sys.stderr)
     return succeeded
 
 
