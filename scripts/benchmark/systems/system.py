@@ -24,7 +24,7 @@ class System(ABC):
     @property
     def home(self) -> Path:
         """The directory of its data and logs."""
-        return HOME / f"{self.name}-{type(self).__name__}".lower()
+        return HOME / self.name
 
     @abstractmethod
     def start(self, nodes: int) -> None:
@@ -55,6 +55,11 @@ class SystemInSetting(System):
         self.pids = []
         # Shortens a peer's timeouts for elections, at its next start.
         self.tight = False
+
+    @property
+    def home(self) -> Path:
+        """Differs from the directory that `ringfence-cluster` manages."""
+        return HOME / f"{self.name}-members"
 
     @abstractmethod
     def configured(self, nodes: int) -> Servers:
