@@ -13,14 +13,13 @@ from pathlib import Path
 from shlex import quote
 
 from baseline import HERE, REVISION, WORK, once, sources
-from builds import QUICK_JVM, ROOT, VERSION
+from builds import QUICK_JVM, ROOT, VERSION, maven_class_path
 from testbed import output
 from workshop import need
 
 NODE_TOOLS = "@bufbuild/buf@1.75.0 typescript@6.0.3 @types/node@20.19.43"
 GRIFFE = "griffe==2.4.1"
 APIDIFF = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f"
-JAPICMP = "com.github.siom79.japicmp:japicmp:0.27.0:jar:jar-with-dependencies"
 
 # gRPC's generator adds a method to the client's interface for each new call.
 NEW_CALL = re.compile(r"- \./ringfencepb\.\w+Client\.\w+: added")
@@ -106,8 +105,7 @@ def go() -> list[str]:
 def java() -> list[str]:
     """buf covers the generated classes."""
     need("java", "mvn")
-    copy = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy -DoutputDirectory=."
-    [japicmp] = once("japicmp", [f"mvn -B -q {copy} -Dartifact={JAPICMP}"]).glob("*.jar")
+    japicmp = maven_class_path("japicmp")
     project = quote(str(sources() / "src/java"))
     build = f'mvn -B -q -f {project} -Dringfence.target="$PWD" -Dmaven.test.skip package'
     [before] = once("java", [build], REVISION).glob("*.jar")
@@ -115,5 +113,5 @@ def java() -> list[str]:
     options = ["--old", str(before), "--new", f"{WORK}/jar/ringfence-client-{VERSION}.jar"]
     options += ["--only-incompatible", "--ignore-missing-classes", "--exclude", "ringfence.v1"]
     options += ["--error-on-binary-incompatibility", "--error-on-source-incompatibility"]
-    output("java", *QUICK_JVM, "-jar", japicmp, *options)
+    output("java", *QUICK_JVM, "-cp", japicmp, "japicmp.JApiCmp", *options)
     return []

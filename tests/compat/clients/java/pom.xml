@@ -45,5 +45,11 @@
         <dependency><groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version></dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>japicmp</id>
+      <dependencies>
+        <dependency><groupId>com.github.siom79.japicmp</groupId><artifactId>japicmp</artifactId><version>0.27.0</version></dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>
