@@ -166,7 +166,7 @@ STEPS = [
         real("fresh-calls", "search", 'tests/compat/etcd/run calls --seed "$(fresh_seed)"'),
         real("fresh-torture", "search", 'torture "$(fresh_seed)"'),
 
-        measure("bench", "--quick --peers none --workloads put,lock:1"),
+        measure("bench", "--last-release --quick --peers none --workloads put:1"),
         measure("latency", "20"),
         measure("doors", "1 grpc"),
         measure("failover", "1 --brief"),
