@@ -61,9 +61,9 @@ build_programs() {
     MALLOC_CONF=$rustc_malloc nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
-# The PYTHONPATH of a script that imports `cluster`, the module for ports and local clusters.
+# The PYTHONPATH of a script that imports `testbed`, the package in tests/support.
 # shellcheck disable=SC2034
-python_path=$PWD/scripts:$PWD/tests/compat/languages
+python_path=$PWD/scripts:$PWD/tests/support
 
 # Prints the directory of the programs on PATH, or fails if one of the three is missing.
 installed_programs() {
@@ -74,6 +74,30 @@ installed_programs() {
         [[ -x ${server%/*}/$program ]] || { say "$program isn't beside $server; see docs/install.md." && return 1; }
     done
     echo "${server%/*}"
+}
+
+# Sets `last_release` to a directory with the sources of the release in tests/compat/released/revision.
+unpack_last_release() {
+    local revision
+    revision=$(<tests/compat/released/revision)
+    last_release=$(realpath -m "$target/released/$revision")
+    [[ ! -d $last_release ]] || return 0
+    git cat-file -e "$revision^{commit}" 2>/dev/null ||
+        { say "This needs the commit $revision. Try: git fetch --unshallow" && return 1; }
+    mkdir -p "$last_release.part" && git archive "$revision" | tar -xC "$last_release.part" &&
+        mv "$last_release.part" "$last_release"
+}
+
+# Exports RINGFENCE_LAST_RELEASE, the directory of that release's programs. Builds them in the
+# current profile, unless the variable is set already.
+find_last_release() {
+    if [[ -z ${RINGFENCE_LAST_RELEASE-} ]]; then
+        unpack_last_release || return
+        cargo build --locked --profile "$profile" --manifest-path "$last_release/Cargo.toml" \
+            --target-dir "$last_release-build" --workspace --bin=ringfence{d,,-cluster} || return
+        RINGFENCE_LAST_RELEASE=$last_release-build/${binaries##*/}
+    fi
+    RINGFENCE_LAST_RELEASE=$(realpath "$RINGFENCE_LAST_RELEASE") && export RINGFENCE_LAST_RELEASE
 }
 
 # cargo, with the sources compiled for the simulated world. Only with `tokio_unstable` can a seed
@@ -87,6 +111,18 @@ cargo_simulated() {
 use_installed_tools() {
     tools=$(realpath -m "$target/tools")
     PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
+}
+
+# Go's and Java's programs take longer to build than to run, so their tools optimise less.
+build_go_and_java_quickly() {
+    export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"
+    export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
+}
+
+# with_suites COMMAND…: lets a Python program import the suites' modules that install tools.
+with_suites() {
+    CLIENTS_DIRECTORY=$(realpath -m "$target/clients") \
+        PYTHONPATH=$PWD/tests/support:$PWD/tests/compat/languages:$PWD/tests/compat/clients "$@"
 }
 
 # gate COMMAND ARGUMENT…: hands this process over to the runner of scripts/gate/table.py.

@@ -1,14 +1,28 @@
 """What the command line asks for. See scripts/bench."""
 
 import argparse
+import os
 import sys
 from pathlib import Path
 
-from . import curves, distance, full_run, java_client, page, results, rounds, same_client, table, words
-from .measuring import Failed, disk_sync_ms
+from testbed import Failed
+
+from . import (
+    chosen,
+    curves,
+    distance,
+    full_run,
+    last_release,
+    page,
+    results,
+    rounds,
+    same_client,
+    table,
+    words,
+)
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
-from .systems.common import HOME, NotReady, end_in_order
+from .systems.common import HOME, end_in_order
 from .systems.setting import SETTINGS
 
 RESULTS, PAGE = HOME / "results.json", HOME / "page.html"
@@ -24,6 +38,16 @@ def names_of(known):
     return parse
 
 
+def choose_last_release(parser: argparse.ArgumentParser, given: argparse.Namespace) -> None:
+    for other in ("setting", "same_client", "java_client", "curves", "publish"):
+        if getattr(given, other):
+            parser.error(f"--last-release can't be combined with --{other.replace('_', '-')}")
+    given.released = Path(os.environ["RINGFENCE_LAST_RELEASE"]).resolve()
+    given.workloads = given.workloads or last_release.WORKLOADS
+    given.rounds = given.rounds or (1 if given.quick else last_release.PAIRS)
+    given.seconds = given.seconds or last_release.SECONDS
+
+
 def arguments():
     parser = argparse.ArgumentParser(prog="scripts/bench", add_help=False)
     parser.add_argument("--peers")
@@ -36,6 +60,7 @@ def arguments():
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--same-client", action="store_true")
     parser.add_argument("--java-client", action="store_true")
+    parser.add_argument("--last-release", action="store_true")
     parser.add_argument("--curves", nargs="?", const=",".join(curves.NAMES))
     parser.add_argument("--hours", type=float, default=1)
     parser.add_argument("--minutes", type=float)
@@ -55,11 +80,13 @@ def arguments():
         parser.error("--rows needs --setting")
     if "tls-own" in (given.rows or []) and given.setting != ["machine"]:
         parser.error("tls-own needs --setting machine, because Ringfence's client would reach the leader without delay")
+    if given.last_release and not given.files:
+        choose_last_release(parser, given)
     given.own_rounds = given.rounds or 1
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
-    chosen = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves
-    given.full = given.publish and not chosen and given.clients == rounds.CLIENTS
+    chooses = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves
+    given.full = given.publish and not chooses and given.clients == rounds.CLIENTS
     if (given.resume or given.parts) and not given.full:
         parser.error("--resume and --parts need --publish, and no other option that chooses what to measure")
     prefixes = tuple(given.parts.split(",")) if given.parts else ()
@@ -85,41 +112,6 @@ def arguments():
     return given
 
 
-def measure(given):
-    """Curves, or what etcd's client gets, if that is asked for; else workloads. What was measured is saved as it comes, so that what is broken off isn't lost."""
-    sync_ms = disk_sync_ms()
-    # `scripts/release` leaves its programs in a directory of this name.
-    settings = {"rounds": given.rounds, "seconds": given.seconds, "shipped": given.programs.name == "shipped"}
-    found = {"machine": results.machine(sync_ms), "settings": settings}
-    if given.java_client:
-        run = java_client.measure(given.programs, given.clients, given.rounds, given.seconds)
-        results.save({**found, "versions": run["versions"], "java_client": run}, given.json)
-        return
-    found["versions"] = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
-    found |= {"workloads": {}, "rounds": {}, "curves": {}, "same_client": {}, "distance": {}}
-    print(f"A sync of this disk takes {sync_ms:.2f} ms.", file=sys.stderr)
-    if given.curves:
-        del found["settings"]
-        for name in given.curves:
-            found["curves"][name] = curves.measure(name, given.names, given.programs, given.versus, given.minutes)
-            results.save(found, given.json)
-    elif given.setting:
-        timing = (given.rounds, given.seconds)
-        for name in given.setting:
-            rows = given.rows or distance.usual_rows(name)
-            found["distance"][name] = distance.measure(given, name, rows, (timing, timing))
-            results.save(found, given.json)
-    elif given.same_client:
-        found["same_client"] = same_client.measure(given, given.cases, given.seconds)
-        results.save(found, given.json)
-    else:
-        turns = rounds.measure(given.names, given.cases, given.rounds, given.seconds, given.programs, given.versus)
-        for found["rounds"], sync_ms in turns:
-            found["machine"] = results.machine(sync_ms)
-            found["workloads"] = rounds.medians(found["rounds"])
-            results.save(found, given.json)
-
-
 def main():
     given = arguments()
     end_in_order()
@@ -127,9 +119,9 @@ def main():
     try:
         if given.full:
             succeeded = full_run.measure(given)
-        elif not given.files:
-            measure(given)
-    except (NotReady, Failed) as error:
+        elif not given.files and not chosen.measure(given):
+            raise Failed(f"A part has failed. The other figures are in {given.json}.")
+    except Failed as error:
         raise SystemExit(str(error))
     everything = results.joined(given.files.split(",") if given.files else [given.json])
     if given.note is not None:
@@ -144,7 +136,9 @@ def main():
         print(table.distance(everything["distance"]))
     if everything["curves"]:
         print(table.curves(everything["curves"]))
-    print("\n" + table.targets(everything, only_measured=bool(given.setting)))
+    if everything["last_release"]:
+        print(table.releases(everything["last_release"]))
+    print("\n" + table.targets(everything, only_measured=bool(given.setting or given.last_release)))
     given.page.parent.mkdir(parents=True, exist_ok=True)
     given.page.write_text(page.html(everything))
     print(f"\nThe page is {given.page}.", file=sys.stderr)

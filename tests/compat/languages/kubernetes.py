@@ -11,17 +11,18 @@ from __future__ import annotations
 
 import http.client
 import json
-import shutil
 import signal
 import ssl
 import subprocess
 import sys
 import threading
 import time
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster import PATIENCE_S, Cluster, Failed, Program
+from testbed import Cluster, Failed, Program, until
+from testbed.etcd import EtcdMembers
 
 EACH = 100
 GROUP = "test.example.com"
@@ -129,14 +130,17 @@ class Api:
 
     def until(self, method: str, path: str, wanted: set[int], body: Any = None) -> tuple[int, Any]:
         """Asks again until it answers with one of these, as a controller does."""
-        begun, status, said = time.monotonic(), 0, None
-        while time.monotonic() - begun < PATIENCE_S:
+        status, said = 0, None
+
+        def is_settled() -> bool:
+            nonlocal status, said
             status, said = self.ask(method, path, body)
-            if status in wanted:
-                return status, said
-            if self.program.process.poll() is not None:
-                break
-            time.sleep(0.2)
+            return status in wanted or self.program.process.poll() is not None
+
+        with suppress(Failed):
+            until(f"{path} answers", is_settled, pause_s=0.2)
+        if status in wanted:
+            return status, said
         raise Failed(f"{method} {path}: {status} {said}\n{self.program.end()}")
 
 
@@ -197,9 +201,8 @@ class Informer(threading.Thread):
         _, found = self.api.until("GET", self.kind.path, {200})
         objects = {item["metadata"]["name"]: item for item in found["items"]}
         revisions = {name: int(item["metadata"]["resourceVersion"]) for name, item in objects.items()}
-        begun = time.monotonic()
-        while self.known != revisions and time.monotonic() - begun < PATIENCE_S:
-            time.sleep(0.1)
+        with suppress(Failed):
+            until("the client knows all objects", lambda: self.known == revisions)
         if self.known != revisions or self.wrong:
             raise Failed(f"the client that watches knows {self.known} instead of {revisions}; {self.wrong}")
         return objects
@@ -220,20 +223,10 @@ class Informer(threading.Thread):
         return True
 
 
-def start_etcd(program: Path, place: Path, cluster: Cluster, port: int) -> tuple[Program, str]:
-    """An empty etcd, and its endpoint."""
-    shutil.rmtree(place, ignore_errors=True)
-    place.mkdir(parents=True)
-    client, peer = (f"http://127.0.0.1:{number}" for number in (port, port + 1))
-    flags = ["--data-dir=data", "--initial-cluster", f"default={peer}"]
-    flags += [f"--{role}-client-urls={client}" for role in ("listen", "advertise")]
-    flags += [f"--{role}-peer-urls={peer}" for role in ("listen", "initial-advertise")]
-    return Program(str(program), flags, place, cluster, log="etcd.log"), f"127.0.0.1:{port}"
-
-
-def move(api: Api, etcd: Program, endpoint: str, cluster: Cluster) -> None:
+def move(api: Api, etcd: EtcdMembers, cluster: Cluster) -> None:
     """The objects move from an etcd into the cluster, under a client that watches them."""
-    api.start(endpoint)
+    etcd.start()
+    api.start(etcd.endpoints)
     names = [f"moved-{number:03}" for number in range(EACH)]
     for name in names:
         api.until("POST", BROUGHT.path, {201}, BROUGHT.of_size(name, 0))
@@ -242,7 +235,7 @@ def move(api: Api, etcd: Program, endpoint: str, cluster: Cluster) -> None:
     informer.catch_up()
     seen, lists = informer.revision, informer.lists
     api.program.stop()
-    told = cluster.ask("import", "etcd", "--from", endpoint, "--switch")
+    told = cluster.ask("import", "etcd", "--from", etcd.endpoints, "--switch")
     etcd.stop()
     api.start(cluster.environment["RINGFENCE_ENDPOINTS"])
     for name in names[::2]:
@@ -308,7 +301,8 @@ def main() -> None:
     try:
         cluster.start()
         api = Api(program, directory / "api", cluster, port)
-        move(api, *start_etcd(etcd, directory / "etcd", cluster, port + 1), cluster)
+        with ExitStack() as cleanups:
+            move(api, EtcdMembers(api.place, 1, cleanups, str(etcd)), cluster)
         keep(api, BROUGHT, cluster)
         api.until("POST", KINDS, {201, 409}, KIND)
         keep(api, OWN, cluster)
