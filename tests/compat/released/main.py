@@ -6,6 +6,7 @@ import lzma
 import os
 import signal
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import apis
@@ -46,7 +47,7 @@ def record() -> list[str]:
     return []
 
 
-USUAL = {
+USUAL: dict[str, Callable[[], list[str]]] = {
     "proto": apis.proto,
     "python": apis.python,
     "node": apis.node,
