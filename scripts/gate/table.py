@@ -137,7 +137,7 @@ STEPS = [
              "scripts/languages examples python-grpc"),
     *sampled(real("redis", "compat", "scripts/redis"), "scripts/redis python node php cli"),
     *sampled(real("etcd", "compat", "tests/compat/etcd/run"),
-             "tests/compat/etcd/run clients --server ringfence --only large"),
+             "tests/compat/etcd/run --server ringfence --only large"),
     *sampled(real("packages", "compat", "scripts/packages test"), "package_sample"),
     *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
              f"{CLIENTS} fence election {SAFETY_RULES}"),
