@@ -91,8 +91,15 @@ func probes(request proto.Message) (all []proto.Message) {
 			&pb.TxnRequest{Compare: txn.Compare},
 			&pb.TxnRequest{Failure: txn.Success},
 			&pb.TxnRequest{Failure: txn.Failure})
+		// The longest list also counts against the size of a nested transaction in another list.
+		longest := max(len(txn.Compare), len(txn.Success), len(txn.Failure))
+		read := &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: keys[0], CountOnly: true}}
+		reads := slices.Repeat([]*pb.RequestOp{{Request: read}}, longest)
 		for _, op := range slices.Concat(txn.Success, txn.Failure) {
 			all = append(all, &pb.TxnRequest{Failure: []*pb.RequestOp{op}})
+			if op.GetRequestTxn() != nil {
+				all = append(all, &pb.TxnRequest{Success: reads, Failure: []*pb.RequestOp{op}})
+			}
 		}
 		for _, read := range parts[*pb.RangeRequest](txn) {
 			all = append(all, read)
