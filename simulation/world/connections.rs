@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use ringfence_probes::hooks::Transit;
 
-use super::{Disturbance, Machine, Trouble, World, state::Inner};
+use super::{Disturbance, Machine, Trouble, World, fates::stalls, state::Inner};
 
 impl World {
     /// Starts a fault on the connections between a server and its clients. The fault affects
@@ -31,6 +31,6 @@ impl Inner {
         let off =
             |machine| matches!(machine, Machine::Server(id) if self.servers.get(&id).is_some_and(|server| server.off));
         // A machine without power sends no reset, so its connections stall.
-        if off(from) || off(to) { Transit::Stalls } else { self.net.transit(from, to) }
+        if off(from) || off(to) { stalls(from, to) } else { self.net.transit(from, to) }
     }
 }

@@ -103,6 +103,16 @@ pub(super) struct Net {
     pub(super) troubled: BTreeMap<&'static str, u64>,
 }
 
+fn are_servers(one: Machine, other: Machine) -> bool {
+    matches!((one, other), (Machine::Server(_), Machine::Server(_)))
+}
+
+/// Returns the fate of a segment that can't get through. Servers retransmit often, because the
+/// checkers count a link as working from the moment of its repair.
+pub(super) fn stalls(from: Machine, to: Machine) -> Transit {
+    Transit::Stalls(Duration::from_millis(if are_servers(from, to) { 50 } else { 10_000 }))
+}
+
 impl Net {
     pub(super) fn new(plan: &Plan) -> Self {
         let chance = SmallRng::seed_from_u64(plan.seed ^ 0x6e65_7477_6f72_6b73);
@@ -127,8 +137,7 @@ impl Net {
 
     /// Returns the longest delay between servers, and whether messages get lost.
     pub(super) fn weather(&self) -> (Duration, bool) {
-        let links =
-            self.slow.iter().filter(|((from, to), _)| matches!((from, to), (Machine::Server(_), Machine::Server(_))));
+        let links = self.slow.iter().filter(|((from, to), _)| are_servers(*from, *to));
         let odds = &self.faults.servers;
         let late = if odds.delay + odds.twice > 0.0 { odds.late_max } else { Duration::ZERO };
         let slowest = links.map(|(_, late)| *late).max().unwrap_or_default();
@@ -239,10 +248,25 @@ impl Net {
         Fate::Deliver
     }
 
+    /// Each message on a link between servers has had its own [fate](Net::fate), with all delays.
+    /// While messages get lost, the link also breaks at any byte, with answers in flight.
+    fn transit_between_servers(&mut self) -> Transit {
+        let late = Duration::from_micros(self.chance.random_range(LATENCY_US));
+        let Odds { lose, lose_answer, .. } = self.faults.servers;
+        if !self.chance.random_bool((lose + lose_answer) / RARER) {
+            return Transit::Arrives(late);
+        }
+        *self.troubled.entry("reset").or_default() += 1;
+        Transit::Breaks { late, permille: self.chance.random_range(0..2000).min(1000) }
+    }
+
     /// Draws the fate of a TCP segment.
     pub(super) fn transit(&mut self, from: Machine, to: Machine) -> Transit {
         if self.cut.contains(&(from, to)) {
-            return Transit::Stalls;
+            return stalls(from, to);
+        }
+        if are_servers(from, to) {
+            return self.transit_between_servers();
         }
         let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
         let late = Duration::from_micros(self.chance.random_range(LATENCY_US)) + slow;

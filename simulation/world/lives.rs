@@ -107,7 +107,8 @@ impl World {
             Kept::Writes(writes) => disk.crash_keeping(writes as usize),
             Kept::All => disk.crash_keeping(usize::MAX),
         }
-        self.server(id, |server| server.off = true);
+        // If all writes survive, only the process has died, and its machine closes the connections.
+        self.server(id, |server| server.off = kept != Kept::All);
         self.ended(id, None);
         self.record_log(id);
         true

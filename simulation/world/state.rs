@@ -177,7 +177,7 @@ impl World {
         (1..=u32::from(self.shared.plan.clients)).collect()
     }
 
-    /// Returns true if clients on this machine may use links (our own transport) in addition to
+    /// Returns true if the programs on this machine may use links (our own transport) beside
     /// gRPC. That is true for two thirds of the machines.
     #[must_use]
     pub fn has_links(&self, machine: Machine) -> bool {

@@ -41,8 +41,8 @@ pub enum Fate {
 pub enum Transit {
     /// The segment arrives after this delay, and after all earlier segments.
     Arrives(Duration),
-    /// The segment is lost, and will be retransmitted.
-    Stalls,
+    /// The segment is lost, and will be retransmitted after at most this time.
+    Stalls(Duration),
     /// The connection breaks after a delay, after delivering only the first part of this segment.
     Breaks {
         late: Duration,

@@ -33,9 +33,8 @@ use crate::hooks::{Transit, ask};
 /// Maximum bytes in flight or unread in one direction. It is small, so that a slow reader soon
 /// blocks the writer.
 const WINDOW_BYTES: usize = 16 << 10;
-/// The first retransmission timeout. It doubles up to `RETRANSMIT_MAX`.
+/// The first retransmission timeout. It doubles up to the bound in [`Transit::Stalls`].
 const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
-const RETRANSMIT_MAX: Duration = Duration::from_secs(10);
 /// One segment in this many arrives in two pieces.
 const SPLIT: u8 = 16;
 
@@ -105,9 +104,11 @@ impl TcpStream {
                     sleep(question + answer).await;
                     break;
                 }
-                _ => sleep(again).await,
+                (Transit::Stalls(most), _) | (_, Transit::Stalls(most)) => again = again.min(most),
+                _ => {}
             }
-            again = (again * 2).min(RETRANSMIT_MAX);
+            sleep(again).await;
+            again *= 2;
         }
         let pipe = |from, to| Arc::new(Pipe { from, to, state: Mutex::default() });
         let (question, answer) = (pipe(here, there), pipe(there, here));
@@ -141,10 +142,9 @@ impl TcpStream {
 
     /// Waits until the oldest segment in flight has arrived.
     fn poll_arrived(&self, context: &mut Context<'_>) -> Poll<parking_lot::MutexGuard<'_, State>> {
-        let pipe = &*self.incoming;
-        let mut state = pipe.state.lock();
+        let mut state = self.incoming.state.lock();
         loop {
-            let Some(first) = state.segments.front_mut() else {
+            let Some(first) = state.segments.front() else {
                 state.reader = Some(context.waker().clone());
                 return Poll::Pending;
             };
@@ -152,27 +152,52 @@ impl TcpStream {
             if first.due <= now && first.again.is_none() {
                 return Poll::Ready(state);
             }
-            if let (Some(again), true) = (&mut first.again, first.due <= now) {
-                match ask(|world| world.transit(pipe.from, pipe.to)) {
-                    Transit::Arrives(late) => (first.due, first.again) = (now + late, None),
-                    _ => {
-                        first.due = now + *again;
-                        *again = (*again * 2).min(RETRANSMIT_MAX);
-                    }
-                }
-                let lasted = now.duration_since(first.sent);
-                if first.again.is_some() && state.silence_max.is_some_and(|max| lasted > max) {
-                    // The sender times out and breaks the connection, without the receiver being
-                    // notified.
-                    state.segments.clear();
-                    state.reader_gone = true;
-                    self.outgoing.state.lock().put(None, now, None);
-                }
+            if let Some(wait) = first.again.filter(|_| first.due <= now) {
+                self.retransmit(&mut state, wait);
                 continue;
             }
             let due = first.due;
             state.alarm.set(due, context);
             return Poll::Pending;
+        }
+    }
+
+    /// Sends the stalled segments again, or gives the connection up.
+    fn retransmit(&self, state: &mut State, wait: Duration) {
+        let now = Instant::now();
+        let wait = match ask(|world| world.transit(self.incoming.from, self.incoming.to)) {
+            Transit::Arrives(late) => {
+                for stalled in state.segments.iter_mut().filter(|segment| segment.again.is_some()) {
+                    stalled.due = now + late;
+                    stalled.again = None;
+                }
+                return;
+            }
+            Transit::Stalls(most) => wait.min(most),
+            Transit::Breaks { .. } => wait,
+        };
+        let Some(first) = state.segments.front_mut() else { return };
+        first.due = now + wait;
+        first.again = Some(wait * 2);
+        if state.silence_max.is_some_and(|max| now - first.sent > max) {
+            // The sender gives up. The receiver notices that only if it has a keepalive too.
+            state.segments.clear();
+            let mut other_way = self.outgoing.state.lock();
+            other_way.reset(now);
+            if other_way.silence_max.is_some() {
+                state.reset(now);
+            }
+            state.reader_gone = true;
+        }
+    }
+
+    /// A machine answers with a reset to bytes for a connection that it no longer has.
+    fn provoke_reset(&self) {
+        let Pipe { from, to, state } = &*self.incoming;
+        if let (Transit::Arrives(there), Transit::Arrives(back)) =
+            ask(|world| (world.transit(*to, *from), world.transit(*from, *to)))
+        {
+            state.lock().reset(Instant::now() + there + back);
         }
     }
 
@@ -182,7 +207,7 @@ impl TcpStream {
         let mut state = self.outgoing.state.lock();
         match ask(|world| world.transit(self.outgoing.from, self.outgoing.to)) {
             Transit::Arrives(late) => state.put(Some(bytes), now + late, None),
-            Transit::Stalls => state.put(Some(bytes), now + RETRANSMIT_MIN, Some(RETRANSMIT_MIN * 2)),
+            Transit::Stalls(most) => state.put(Some(bytes), now + RETRANSMIT_MIN.min(most), Some(RETRANSMIT_MIN * 2)),
             Transit::Breaks { late, permille } => {
                 bytes.truncate(bytes.len() * usize::from(permille) / 1000);
                 if !bytes.is_empty() {
@@ -221,6 +246,8 @@ impl AsyncWrite for TcpStream {
             if state.reader_gone {
                 // Accept and discard the bytes: the writer doesn't know yet that the reader has
                 // gone.
+                drop(state);
+                self.provoke_reset();
                 return Poll::Ready(Ok(bytes.len()));
             }
             let space = WINDOW_BYTES.saturating_sub(state.unread);
@@ -313,12 +340,22 @@ impl State {
         self.reader.take().into_iter().for_each(Waker::wake);
     }
 
+    /// Breaks this direction, after the segments that get through.
+    fn reset(&mut self, due: Instant) {
+        let passing = self.segments.iter().take_while(|segment| segment.again.is_none()).count();
+        self.segments.truncate(passing);
+        self.segments.push_back(Segment { bytes: None, sent: Instant::now(), due, again: None });
+        self.ended = true;
+        self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
+    }
+
     /// Copies as many arrived bytes as fit.
     fn copy(&self, to: &mut [u8]) -> io::Result<usize> {
         let first = self.segments.front().and_then(|segment| segment.bytes.as_ref());
         let arrived = first.ok_or(io::ErrorKind::ConnectionReset)?;
-        to.iter_mut().zip(arrived).for_each(|(to, from)| *to = *from);
-        Ok(arrived.len().min(to.len()))
+        let length = arrived.len().min(to.len());
+        to[..length].copy_from_slice(&arrived[..length]);
+        Ok(length)
     }
 
     /// Consumes this many received bytes. The empty segment that marks the end of the stream is

@@ -22,9 +22,9 @@ use super::{
 use crate::{
     network::{
         forward::Forwarder,
+        link::asks::open_link,
         ping::{passes_large, ping},
         pool::{Lane, Pool},
-        sockets::open_link,
     },
     runtime::Runtime,
 };

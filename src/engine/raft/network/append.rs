@@ -21,13 +21,13 @@ use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
-use super::{convert, sockets, traffic::InFlight};
+use super::{convert, link, traffic::InFlight};
 use crate::{codec, runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::LogId};
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
     /// A dedicated connection that uses the `ringfence_link` protocol.
-    Link(sockets::LogLink),
+    Link(Box<dyn ringfence_link::Wire>),
     Grpc(pb::peer_client::PeerClient<Channel>),
 }
 
@@ -37,7 +37,7 @@ impl Transport {
         S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
     {
         match self {
-            Self::Link(wire) => Ok(sockets::carry(wire, messages).boxed()),
+            Self::Link(wire) => Ok(link::log::carry(wire, messages).boxed()),
             Self::Grpc(mut client) => Ok(client.stream_append(Request::new(messages)).await?.into_inner().boxed()),
         }
     }

@@ -12,8 +12,9 @@ use tonic::{Code, Response, Status};
 use super::{
     confirmations::ReadIndex,
     convert,
+    link::asks::CallClient,
     pool::{Lane, Pool, surely_not_sent},
-    sockets::{CallClient, is_tls_mismatch},
+    sockets::is_tls_mismatch,
     traffic::transfer_time,
     trouble::{reason, sources},
     within,

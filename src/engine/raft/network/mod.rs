@@ -9,7 +9,7 @@
 //! - [`pool`] keeps the connections, one for each [`lane`]. [`sockets`] opens them.
 //! - [`ping`] tests whether large messages pass.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
-//! - `link` implements links.
+//! - [`link`] implements links.
 //! - [`leader_contact`] records when a leader's message last arrived.
 
 use std::time::Duration;
@@ -44,7 +44,6 @@ pub mod convert;
 pub mod forward;
 pub mod lane;
 pub mod leader_contact;
-#[cfg(not(madsim))]
 pub mod link;
 pub mod ping;
 pub mod pool;

@@ -8,6 +8,7 @@ use std::{
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
+use ringfence_link::{Kind, dial};
 use ringfence_proto::peer::{Sender, peer_client::PeerClient};
 use tonic::{Status, transport::Channel};
 
@@ -15,8 +16,9 @@ pub use super::lane::Lane;
 use super::{
     MESSAGE_BYTES_MAX,
     append::Transport,
+    link::asks::{CallClient, CallLink},
     retry_limiter::RetryLimiter,
-    sockets::{self, CallClient, Dialer},
+    sockets::{self, Dialer},
     traffic::Traffic,
     trouble::Troubles,
 };
@@ -110,7 +112,7 @@ impl Pool {
 
     /// Returns a gRPC client for this address. It connects at the first request.
     pub fn client(&self, address: &str, lane: Lane) -> Result<PeerClient<Channel>, Status> {
-        self.call_client(address, lane).map(sockets::without_link)
+        self.call_client(address, lane).map(|both| both.client)
     }
 
     /// Returns a client that uses a link if the member supports links. It connects at the first
@@ -124,7 +126,7 @@ impl Pool {
         let client = PeerClient::new(self.inner.dialer.connect(address, lane)?)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let call_client = self.inner.dialer.with_link(address, client);
+        let call_client = CallClient { call_link: CallLink::new(self.inner.dialer.port(address)), client };
         reached.insert(key, call_client.clone());
         Ok(call_client)
     }
@@ -135,7 +137,7 @@ impl Pool {
     /// # Errors
     /// If the member isn't reached in time, or the address is invalid.
     pub async fn log_transport(&self, address: &str) -> Result<Transport, Status> {
-        Ok(match self.inner.dialer.log_link(address).await? {
+        Ok(match dial(&self.inner.dialer.port(address), Kind::Log).await? {
             Some(link) => Transport::Link(link),
             None => Transport::Grpc(self.client(address, Lane::Log)?),
         })

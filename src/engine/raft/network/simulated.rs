@@ -1,16 +1,15 @@
-//! Stands in for `sockets.rs` in the simulation. It has no TLS, and no links, because gRPC's CPU
-//! cost doesn't matter there.
+//! Stands in for `sockets.rs` in the simulation, which has no TLS.
 
-use std::{convert::Infallible, error::Error, io, pin::pin};
+use std::{error::Error, io, pin::pin};
 
 use futures::{Stream, StreamExt as _, stream::poll_fn};
-use ringfence_proto::peer::{AppendResponse, peer_client::PeerClient};
+use ringfence_link::Port;
 use tonic::{Status, transport::Channel};
 
-use super::lane::{CONNECT_TIMEOUT, Lane, endpoint};
-
-pub type CallClient = PeerClient<Channel>;
-pub type LogLink = Infallible;
+use super::{
+    lane::{CONNECT_TIMEOUT, Lane, endpoint},
+    link::SILENCE_MAX,
+};
 
 pub struct Dialer;
 
@@ -19,23 +18,14 @@ impl Dialer {
         Ok(endpoint(address)?.connect_timeout(CONNECT_TIMEOUT).connect_lazy())
     }
 
-    pub fn with_link(&self, _address: &str, client: CallClient) -> CallClient {
-        client
+    pub fn port(&self, address: &str) -> Port {
+        Port {
+            address: address.to_owned(),
+            connect_timeout: CONNECT_TIMEOUT,
+            answer_timeout: CONNECT_TIMEOUT,
+            silence_max: Some(SILENCE_MAX),
+        }
     }
-
-    pub async fn log_link(&self, _address: &str) -> Result<Option<LogLink>, Status> {
-        Ok(None)
-    }
-}
-
-pub fn without_link(client: CallClient) -> CallClient {
-    client
-}
-
-pub async fn open_link(_client: &CallClient) {}
-
-pub fn carry<S>(link: LogLink, _requests: S) -> futures::stream::Empty<Result<AppendResponse, Status>> {
-    match link {}
 }
 
 pub async fn knock(address: &str) -> Option<tonic::transport::Error> {

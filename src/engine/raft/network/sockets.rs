@@ -3,15 +3,13 @@
 
 use std::{error::Error, io, time::Duration};
 
-use ringfence_link::{Kind, Port, Wire};
-use ringfence_proto::peer::peer_client::PeerClient;
+use ringfence_link::Port;
 use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, lookup};
 use tonic::{Status, transport::Channel};
 
-pub use super::link::{asks::CallClient, log::carry};
 use super::{
     lane::{CONNECT_TIMEOUT, Lane, endpoint},
-    link::{SILENCE_MAX, asks::CallLink},
+    link::SILENCE_MAX,
 };
 
 /// The timeout for opening a TLS connection, which needs two more round trips and signatures.
@@ -21,8 +19,6 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The timeout for a keepalive beside a snapshot. The keepalive may wait behind a whole window of
 /// data, which takes 17 s at 2 Mbit/s.
 const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(30);
-
-pub type LogLink = Box<dyn Wire>;
 
 #[derive(Default)]
 pub struct Dialer {
@@ -43,16 +39,8 @@ impl Dialer {
         })
     }
 
-    pub fn with_link(&self, address: &str, client: PeerClient<Channel>) -> CallClient {
-        CallClient { call_link: CallLink::new(self.port(address)), client }
-    }
-
-    /// Returns `None` if the member doesn't support links.
-    pub async fn log_link(&self, address: &str) -> Result<Option<LogLink>, Status> {
-        Ok(ringfence_link::dial(&self.port(address), Kind::Log).await?)
-    }
-
-    fn port(&self, address: &str) -> Port {
+    /// Returns the settings for a link to this address.
+    pub fn port(&self, address: &str) -> Port {
         Port {
             address: address.to_owned(),
             tls: self.tls.clone(),
@@ -65,15 +53,6 @@ impl Dialer {
     fn connect_timeout(&self) -> Duration {
         if self.tls.is_some() { TLS_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT }
     }
-}
-
-pub fn without_link(client: CallClient) -> PeerClient<Channel> {
-    client.client
-}
-
-/// Tries to connect ahead of the next call.
-pub async fn open_link(client: &CallClient) {
-    let _ = client.call_link.opened().await;
 }
 
 /// Connects to a port, and returns the error if that fails.

@@ -1,6 +1,7 @@
 //! The port on which this member answers the others.
 
 pub mod early_commit;
+mod links;
 pub mod listen;
 mod merge;
 pub mod service;

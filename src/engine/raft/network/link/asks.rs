@@ -146,6 +146,11 @@ impl CallClient {
     on_links!(read_index, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse);
 }
 
+/// Tries to connect ahead of the next call.
+pub async fn open_link(client: &CallClient) {
+    let _ = client.call_link.opened().await;
+}
+
 /// The calling side of a link. It runs until the connection closes, or the last sender for `calls`
 /// is dropped.
 struct CallerEnd {
