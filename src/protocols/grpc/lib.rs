@@ -28,7 +28,6 @@ mod hold;
 pub mod kv;
 mod limits;
 pub mod lock;
-#[cfg(not(madsim))]
 mod lock_history;
 mod nodes;
 pub mod pipeline;

@@ -4,12 +4,11 @@
 use ringfence_listen::attended::Attended;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 #[cfg(not(madsim))]
+use ringfence_proto::v1::{access_server::AccessServer, pipeline_server::PipelineServer};
 use ringfence_proto::v1::{
-    access_server::AccessServer, lock_history_server::LockHistoryServer, pipeline_server::PipelineServer,
-};
-use ringfence_proto::v1::{
-    cluster_server::ClusterServer, election_server::ElectionServer, kv_server::KvServer, lock_server::LockServer,
-    session_server::SessionServer, watch_server::WatchServer,
+    cluster_server::ClusterServer, election_server::ElectionServer, kv_server::KvServer,
+    lock_history_server::LockHistoryServer, lock_server::LockServer, session_server::SessionServer,
+    watch_server::WatchServer,
 };
 use ringfence_service::Service;
 #[cfg(not(madsim))]
@@ -19,9 +18,9 @@ use tonic::transport::{Server, server::Router as Routes};
 
 #[cfg(not(madsim))]
 use super::per_caller::PerCaller;
-use crate::{cluster::Cluster, frontend::Frontend};
+use crate::{cluster::Cluster, frontend::Frontend, lock_history::LockHistory};
 #[cfg(not(madsim))]
-use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, lock_history::LockHistory, pipeline::Pipeline};
+use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 
 /// An empty router for a real port.
 #[cfg(not(madsim))]
@@ -39,26 +38,24 @@ fn begin() -> Server {
 /// bytes, so a pipeline would save nothing there.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
-    let members = cluster.members.clone();
-    let history = move |Frontend { service }| {
-        LockHistoryServer::new(LockHistory { service, members: members.clone() })
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-    };
     let pipeline = move |Frontend { service }| {
         let cluster = cluster.clone().asked(service.clone());
         PipelineServer::new(Pipeline::new(&service, cluster)).max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
     };
     let access = |caller: Frontend| AccessServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    routes
-        .add_service(served(service, pipeline))
-        .add_service(served(service, access))
-        .add_service(served(service, history))
+    routes.add_service(served(service, pipeline)).add_service(served(service, access))
 }
 
 /// Returns a router with the services that run both on a real port and in simulation.
 pub fn routes(service: &Service, cluster: Cluster) -> Routes {
+    let members = cluster.members.clone();
+    let history = move |Frontend { service }| {
+        LockHistoryServer::new(LockHistory { service, members: members.clone() })
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+    };
     let cluster = move |Frontend { service }| ClusterServer::new(cluster.clone().asked(service));
     begin()
+        .add_service(served(service, history))
         .add_service(served(service, |caller| KvServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(service, |caller| SessionServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(service, |caller| LockServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))

@@ -10,11 +10,13 @@ use parking_lot::Mutex;
 use ringfence_consensus::Leadership;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
+#[cfg(not(madsim))]
+use ringfence_service::audit::{Claims, Trail};
 use ringfence_service::{
     Callers, Member, Service,
     account::{Account, AccountSlot},
     forwarded::Forwarded,
-    history::History,
+    history::{self, History},
     holding::Holding,
     identity::Identities,
     levels,
@@ -26,11 +28,6 @@ use ringfence_service::{
     spilling,
     state_bound::StateBound,
     watch::Hub,
-};
-#[cfg(not(madsim))]
-use ringfence_service::{
-    audit::{Claims, Trail},
-    history,
 };
 use tokio::time::{Instant, timeout};
 
@@ -105,7 +102,6 @@ pub struct Server {
     /// The ports that are being served. The first call to `stop` takes them, and leaves `None`.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
-    #[cfg(not(madsim))]
     keeper: Arc<history::Keeper>,
 }
 
@@ -250,7 +246,6 @@ impl Server {
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
-        #[cfg(not(madsim))]
         let keeper = history::Keeper::open(&history, settings.node.id, settings.data_dir().cloned());
         let forwarded = Forwarded {
             proposer: proposer.clone(),
@@ -285,9 +280,7 @@ impl Server {
 
         let ids = (settings.node.cluster, settings.node.id);
         let member = Member::new(ids, shared, proposer.clone(), reader, hub, history.clone());
-        #[cfg(not(madsim))]
         spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
-        #[cfg(not(madsim))]
         spawn(keeper.clone().run(account.node.clone(), stopping.clone()));
         #[cfg(not(madsim))]
         let identities = Identities::new(jwt, settings.data_dir());
@@ -305,19 +298,7 @@ impl Server {
         let backend = Backend { callers, members, zookeeper, redis, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
-        Ok(Self {
-            node,
-            callers,
-            replica,
-            readiness,
-            proposer,
-            stopping,
-            address,
-            serving,
-            _monitoring,
-            #[cfg(not(madsim))]
-            keeper,
-        })
+        Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring, keeper })
     }
 
     /// Returns the address of the client port.
@@ -361,7 +342,6 @@ impl Server {
 
     async fn end(&self) {
         let Some(serving) = self.serving.lock().take() else { return };
-        #[cfg(not(madsim))]
         if futures::FutureExt::now_or_never(self.node.failed()).is_none() {
             history::announce_stop(&self.callers, &self.node).await;
         }
@@ -373,7 +353,6 @@ impl Server {
             tracing::warn!("raft did not stop in time; all acknowledged writes are on disk");
         }
         self.proposer.consensus().clear();
-        #[cfg(not(madsim))]
         self.keeper.clone().close().await;
         self.callers.close().await;
     }
