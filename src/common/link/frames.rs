@@ -4,6 +4,8 @@ use std::{io, marker::PhantomData};
 
 use bytes::{Buf, BufMut, BytesMut};
 use prost::Message;
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use tokio_util::codec::{Decoder, Encoder};
 use tonic::{Code, Status};
 
@@ -36,22 +38,13 @@ impl From<FrameError> for Status {
 /// The codec that encodes `Sent` messages and decodes `Incoming` ones.
 pub struct Frames<Sent, Incoming> {
     bytes_max: usize,
-    /// Used only by the planted bug that reads each message twice. True if the last message will be
-    /// read again.
-    #[cfg(madsim)]
-    again: bool,
     messages: PhantomData<fn(Sent) -> Incoming>,
 }
 
 impl<Sent, Incoming> Frames<Sent, Incoming> {
     /// A codec for messages of at most `bytes_max`, in both directions.
     pub const fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes_max,
-            #[cfg(madsim)]
-            again: false,
-            messages: PhantomData,
-        }
+        Self { bytes_max, messages: PhantomData }
     }
 }
 
@@ -88,17 +81,8 @@ impl<Sent, Incoming: Message + Default> Decoder for Frames<Sent, Incoming> {
             return Ok(None);
         }
         #[cfg(madsim)]
-        ringfence_probes::plant!(FrameReadTwice if bytes.len() > whole && self.repeats() => return parse(&bytes[..whole]));
+        plant!(FrameReadTwice if crate::mistakes::repeats(bytes, whole) => return parse(&bytes[..whole]));
         parse(bytes.split_to(whole).freeze())
-    }
-}
-
-#[cfg(madsim)]
-impl<Sent, Incoming> Frames<Sent, Incoming> {
-    /// For the planted bug: returns true at every other call.
-    fn repeats(&mut self) -> bool {
-        self.again = !self.again;
-        self.again
     }
 }
 

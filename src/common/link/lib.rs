@@ -14,6 +14,8 @@ mod answered;
 mod carried;
 mod dial;
 mod frames;
+#[cfg(madsim)]
+mod mistakes;
 pub mod preface;
 #[cfg_attr(madsim, path = "socket_simulated.rs")]
 mod socket;

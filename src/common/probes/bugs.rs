@@ -325,13 +325,21 @@ pub fn on(bug: Bug) -> bool {
     SWITCHED_ON.get() == Some(bug)
 }
 
-/// Plants a bug in one line: `plant!(Name => return Ok(()))` runs the code after the arrow while
-/// that [`Bug`] is enabled, and `plant!(Name if condition => …)` adds a condition. `plant!(Name)`
-/// is true while the bug is enabled.
+/// Plants a [`Bug`] in one line. Longer code belongs in a `mistakes.rs`, which that line calls.
+///
+/// | Form | While the bug is enabled |
+/// |---|---|
+/// | `plant!(Name => return Ok(()))` | Runs the code after the arrow |
+/// | `plant!(Name => let jump = 1)` | Gives a variable another value of the same type |
+/// | `plant!(Name if condition => …)` | Does either only if the condition holds |
+/// | `plant!(Name)` | Is true |
 #[macro_export]
 macro_rules! plant {
     ($bug:ident) => {
         $crate::on($crate::Bug::$bug)
+    };
+    ($bug:ident $(if $condition:expr)? => let $variable:ident = $wrong:expr) => {
+        let $variable = if $crate::on($crate::Bug::$bug) $(&& $condition)? { $wrong } else { $variable };
     };
     ($bug:ident $(if $condition:expr)? => $mistake:expr) => {
         if $crate::on($crate::Bug::$bug) $(&& $condition)? {

@@ -1,86 +1,108 @@
-//! Planted bugs, which the simulation switches on one at a time to prove that its checkers find
-//! them. Most planted bugs are a line or two in the affected code, and this module holds the longer
-//! ones. Production builds contain no planted bugs.
+//! The longer planted mistakes of the state. [`ringfence_probes::Bug`] describes each.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
 use imbl::OrdSet;
-use ringfence_probes::{Bug, hit, marks, on};
+use ringfence_probes::plant;
 
-use crate::claims::queues::{Queue, Queues};
-use crate::command::{SessionId, Token, Which};
+use crate::claims::queues::Queue;
+use crate::command::{Mode, SessionId, Token, Which};
 use crate::ids::Revision;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, PackedVersion};
 use crate::limits::TTL_MS_MIN;
 use crate::query::Range;
+use crate::step::Step;
+use crate::{Refusal, Reply};
 
-/// Drops all these records if the bug is switched on.
-pub(crate) fn forgotten<T>(bug: Bug, records: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-    records.filter(move |_| !on(bug))
+thread_local! {
+    /// The oldest revision of each snapshot that was loaded in this world.
+    static LOST: RefCell<BTreeSet<Revision>> = const { RefCell::new(BTreeSet::new()) };
+    /// The sessions that the current entry may renew although they expire in it.
+    static OVERLOOKED: RefCell<Vec<SessionId>> = const { RefCell::new(Vec::new()) };
 }
 
-/// With the bug on, returns the keys in a hash set's order, which differs between replicas.
+/// For `HashMapOrder`.
 #[allow(clippy::disallowed_types, reason = "that is the mistake")]
 pub(crate) fn in_some_order(keys: OrdSet<Bytes>) -> Vec<Bytes> {
-    if on(Bug::HashMapOrder) {
-        return keys.into_iter().collect::<std::collections::HashSet<_>>().into_iter().collect();
-    }
+    plant!(HashMapOrder => return keys.into_iter().collect::<std::collections::HashSet<_>>().into_iter().collect());
     keys.into_iter().collect()
 }
 
-/// Planted bug: whether a descending read of a queue skips this claim, because it is an owner.
+/// For `PredecessorMissed`.
 pub(crate) fn is_missed(range: &Range, queue: &Queue, token: Token) -> bool {
-    on(Bug::PredecessorMissed) && range.descending && queue.is_owner(token)
+    plant!(PredecessorMissed) && range.descending && queue.is_owner(token)
 }
 
-/// Planted bug: whether a read at the oldest retained revision is refused as compacted. The newest
-/// revision always stays readable.
-pub(crate) fn refuses_oldest(keyspace: &Keyspace) -> bool {
-    on(Bug::OldestRevisionRefused) && keyspace.compacted < keyspace.revision
+/// For `TokenResetBySnapshot`.
+pub(crate) fn forget_revision(keyspace: &mut Keyspace) {
+    keyspace.revision = keyspace.live().map(PackedVersion::mod_revision).max().unwrap_or(0);
 }
 
-/// Planted bug: whether to treat this revision's versions as missing. That happens if it is the
-/// oldest revision in the snapshot that was loaded.
-pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
-    on(Bug::OldestVersionMissing) && keyspace.restored_oldest == Some(revision)
-}
-
-/// Returns the TTL to report when a dead session is renewed: `None`, unless the planted bug revives
-/// the session. `expired` lists the sessions that expired in this entry, and `due_exactly` lists
-/// the sessions whose deadline equals the entry's timestamp.
-pub(crate) fn renewed_too_late(id: SessionId, expired: &[SessionId], due_exactly: &[SessionId]) -> Option<u64> {
-    hit(marks::RENEWAL_AFTER_EXPIRY);
-    if !expired.contains(&id) {
-        return None;
+/// For `OldestRevisionRefused`. The newest revision stays readable.
+pub(crate) fn refuse_oldest(keyspace: &Keyspace, requested: Revision) -> Result<(), Refusal> {
+    if requested == keyspace.compacted && (1..keyspace.revision).contains(&requested) {
+        return Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted });
     }
-    hit(marks::RENEWAL_IN_LAST_ENTRY);
-    let is_overlooked = due_exactly.iter().skip(1).any(|due| *due == id);
-    (on(Bug::ExpiredSessionRenewed) && is_overlooked).then_some(TTL_MS_MIN)
+    Ok(())
 }
 
-/// Planted bug: if the claim to release is gone, returns the name's current owner instead.
-pub(crate) fn successor(queue: Option<&Queue>, which: &Which) -> Option<Token> {
-    let Which::Token(token) = which else { return None };
-    let queue = queue.filter(|_| on(Bug::ReleaseFreesSuccessor))?;
-    if queue.get(*token).is_some() {
-        return None;
-    }
-    queue.iter().next().map(|(owner, _)| owner)
+/// For `OldestVersionMissing`, when a snapshot is loaded.
+pub(crate) fn lose_oldest(keyspace: &Keyspace) {
+    LOST.with_borrow_mut(|lost| lost.insert(keyspace.compacted));
 }
 
-/// Planted bug: starts a page with the last name of the previous page.
-pub(crate) fn page_start(start: Bound<&[u8]>) -> Bound<&[u8]> {
+/// For `OldestVersionMissing`, when a revision is read.
+pub(crate) fn skip_lost(keyspace: &Keyspace, requested: Revision) -> Revision {
+    let is_oldest = requested == keyspace.compacted && (1..keyspace.revision).contains(&requested);
+    requested + u64::from(is_oldest && LOST.with_borrow(|lost| lost.contains(&requested)))
+}
+
+/// For `PageBeginsWithLast`.
+pub(crate) fn inclusive(start: Bound<&[u8]>) -> Bound<&[u8]> {
     match start {
-        Bound::Excluded(last) if on(Bug::PageBeginsWithLast) => Bound::Included(last),
+        Bound::Excluded(last) => Bound::Included(last),
         start => start,
     }
 }
 
-/// Planted bug: removes from `names` the queues that have waiters but no owner, so that those
-/// waiters aren't granted the lock.
-pub(crate) fn skip_ownerless(names: &mut BTreeSet<Bytes>, queues: &Queues) {
-    let is_ownerless = |name: &Bytes| queues.get(name).is_some_and(|queue| queue.owners() == 0 && queue.waiting() > 0);
-    names.retain(|name| !is_ownerless(name) || !on(Bug::DeletedClaimHasNoHeir));
+impl Queue {
+    /// For `ReaderOvertakesWriter`: the readers that wait while other readers own the lock.
+    pub(crate) fn overtakers(&self) -> impl Iterator<Item = Token> {
+        let is_shared = self.owners() > 0 && self.iter().next().is_some_and(|(_, first)| first.mode == Mode::Shared);
+        self.waiters().filter(move |(_, queued)| is_shared && queued.mode == Mode::Shared).map(|(token, _)| token)
+    }
+}
+
+impl Step<'_> {
+    /// For `ExpiredSessionRenewed`, before sessions expire.
+    pub(crate) fn overlook_due_sessions(&self) {
+        let due = self.state.sessions.iter().filter(|(_, session)| session.deadline_ms == self.state.clock_ms);
+        OVERLOOKED.set(due.skip(1).map(|(id, _)| id).collect());
+    }
+
+    /// For `ExpiredSessionRenewed`: the TTL to report for a dead session.
+    pub(crate) fn renew_overlooked(&self, id: SessionId) -> Option<u64> {
+        let is_overlooked = OVERLOOKED.with_borrow(|overlooked| overlooked.contains(&id));
+        (is_overlooked && self.outcome.expired.contains(&id)).then_some(TTL_MS_MIN)
+    }
+
+    /// For `ReleaseFreesSuccessor`: whether the token has left a queue that still exists.
+    pub(crate) fn is_gone(&self, name: &[u8], which: &Which) -> bool {
+        let Which::Token(token) = which else { return false };
+        self.state.queues.get(name).is_some_and(|queue| queue.get(*token).is_none())
+    }
+
+    /// For `ReleaseFreesSuccessor`.
+    pub(crate) fn free_first(&mut self, name: &Bytes) -> Result<Reply, Refusal> {
+        let first = self.state.queues.get(name).and_then(|queue| queue.iter().next());
+        self.force_release(name, first.map_or(0, |(token, _)| token))
+    }
+
+    /// For `DeletedClaimHasNoHeir`.
+    pub(crate) fn is_ownerless(&self, name: &[u8]) -> bool {
+        self.state.queues.get(name).is_some_and(|queue| queue.owners() == 0 && queue.waiting() > 0)
+    }
 }

@@ -27,9 +27,6 @@ pub(crate) struct Step<'a> {
     /// The first sequence number that each attached session used in this entry.
     pub first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
-    /// The sessions whose deadline equals this entry's timestamp.
-    #[cfg(madsim)]
-    pub due_exactly: Vec<SessionId>,
 }
 
 /// Tags that identify each kind of effect in the running hash.
@@ -55,8 +52,6 @@ impl<'a> Step<'a> {
             queues: BTreeSet::new(),
             first_numbers: BTreeMap::new(),
             digest: Digest::default(),
-            #[cfg(madsim)]
-            due_exactly: Vec::new(),
         }
     }
 

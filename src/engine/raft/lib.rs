@@ -29,11 +29,11 @@ mod handle;
 mod leadership;
 mod majority;
 mod membership;
+#[cfg(madsim)]
+mod mistakes;
 mod network;
 mod node;
 mod offline;
-#[cfg(madsim)]
-mod one_step;
 mod payload;
 mod peer_port;
 mod replication;

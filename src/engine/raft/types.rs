@@ -12,14 +12,8 @@ openraft::declare_raft_types!(
         R = Vec<Result<Reply, Refusal>>,
         NodeId = u64,
         Node = Addresses,
-        Entry = StoredEntry,
         AsyncRuntime = Runtime,
 );
-
-#[cfg(not(madsim))]
-type StoredEntry = openraft::Entry<LeaderId, Payload>;
-#[cfg(madsim)]
-type StoredEntry = super::one_step::Entry;
 
 /// An entry's leader, term and index.
 pub type LogId = alias::LogIdOf<TypeConfig>;

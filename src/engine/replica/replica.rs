@@ -6,6 +6,10 @@
 //! - Observers see every entry once, in order, with the state already updated.
 //! - A task that waits for an entry wakes only after the observers were called for that entry.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::sync::{
     Arc,
     atomic::{AtomicU32, AtomicU64, Ordering},
@@ -84,10 +88,6 @@ impl Replica {
     /// it.
     pub fn apply_of(&self, leader: u64, index: u64, entry: Option<&Entry>) -> Outcome {
         let observers = self.observers.write();
-        #[cfg(madsim)]
-        let own = entry.map(Self::by_own_clock);
-        #[cfg(madsim)]
-        let entry = own.as_ref();
         let (outcome, revision) = {
             let mut applied = self.applied.write();
             let outcome = entry.map(|entry| applied.state.apply(entry)).unwrap_or_default();
@@ -149,43 +149,6 @@ impl Replica {
     pub fn rules(&self) -> InForceAnswer {
         let rules = self.rules.load(Ordering::Acquire);
         InForceAnswer { rules: rules >> 1, enforced: rules & 1 == 1 }
-    }
-
-    /// Planted bug: installs a snapshot's index and revision before its state.
-    #[cfg(madsim)]
-    pub fn install_numbers(&self, index: u64, revision: Revision) {
-        let mut applied = self.applied.write();
-        (applied.index, applied.revision) = (index, revision);
-        drop(applied);
-        self.index.store(index, Ordering::Release);
-        self.indexes.reached(index);
-        self.revisions.reached(revision);
-    }
-
-    /// Planted bug: shows observers an entry's effect before the entry is committed.
-    #[cfg(madsim)]
-    pub fn foresee(&self, entry: &Entry) {
-        if ringfence_probes::plant!(UncommittedEvent) {
-            let (_, mut state) = self.state();
-            let outcome = state.apply(entry);
-            // Use index 0 so that the checkers can recognise the event: no real entry with requests
-            // has that index.
-            for observer in self.observers.write().iter() {
-                observer.applied(0, &outcome);
-            }
-        }
-    }
-
-    /// Planted bug: restamps the entry with this node's own clock.
-    #[cfg(madsim)]
-    fn by_own_clock(entry: &Entry) -> Entry {
-        let mut entry = entry.clone();
-        if ringfence_probes::plant!(ExpiryByFollowersClock) {
-            let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-            let since = u64::try_from(now.as_millis()).unwrap_or(u64::MAX).saturating_sub(entry.wall_ms);
-            entry.clock_ms = entry.clock_ms.saturating_add(since);
-        }
-        entry
     }
 
     /// Answers a query from the applied state, however stale that is.

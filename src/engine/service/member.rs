@@ -150,7 +150,7 @@ impl Member {
     pub(crate) async fn check(&self, request: &Request) -> Result<(), ServiceError> {
         let level = self.replica.level();
         #[cfg(madsim)]
-        let level = if ringfence_probes::plant!(LevelNotAsked) { LEVEL_NEWEST } else { level };
+        ringfence_probes::plant!(LevelNotAsked => let level = LEVEL_NEWEST);
         let Err(refusal) = check(request, level) else { return Ok(()) };
         if level >= LEVEL_NEWEST || check(request, LEVEL_NEWEST).is_err() {
             return Err(refusal.into());

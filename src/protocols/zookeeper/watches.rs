@@ -3,6 +3,10 @@
 //! Handling a change to a node takes a few lookups, no matter how deep the node's path is. Only the
 //! clients that get an event are visited.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -214,12 +218,6 @@ impl Table {
         for connection in recursive.into_iter().flatten() {
             notify(self.watchers.get_mut(connection));
         }
-    }
-
-    /// A bug that tests plant on purpose: keeps a one-shot watch after it has fired.
-    #[cfg(madsim)]
-    fn put_back(&mut self, connection: u64, watch: Kind, path: &[u8]) {
-        self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
     }
 
     pub fn clients(&self) -> impl ExactSizeIterator<Item = &Arc<Client>> {

@@ -184,9 +184,7 @@ impl Step<'_> {
 
     pub fn release(&mut self, name: &Bytes, session: SessionId, which: &Which) -> Result<Reply, Refusal> {
         #[cfg(madsim)]
-        if let Some(successor) = crate::mistakes::successor(self.state.queues.get(name), which) {
-            return self.force_release(name, successor);
-        }
+        ringfence_probes::plant!(ReleaseFreesSuccessor if self.is_gone(name, which) => return self.free_first(name));
         let token = match which {
             Which::Token(token) => *token,
             Which::Suffix(suffix) | Which::Attempt { suffix, .. } => {
@@ -209,7 +207,6 @@ impl Step<'_> {
         if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt || may_be_shared()) {
             return Err(stale);
         }
-        // Planted bug: a release finds only owners, not waiters.
         #[cfg(madsim)]
         ringfence_probes::plant!(CancelledWaiterStays if !self.state.is_owner(name, token) => return Err(stale));
         self.force_release(name, token)

@@ -45,10 +45,6 @@ pub(crate) struct Queue {
     semaphores: Option<(u32, u64)>,
     /// The explicitly set permits, which override the number in the claims.
     set_permits: Option<u32>,
-    /// For a planted bug: the shared claims that were granted although an exclusive claim waits in
-    /// front of them.
-    #[cfg(madsim)]
-    pub(crate) overtakers: imbl::OrdSet<Token>,
 }
 
 /// A claim's record in its queue. The claim's value and mod revision are stored with its key, in
@@ -140,9 +136,7 @@ impl Queues {
         let queued = queue.claims.remove(&token)?;
         queue.count(queued.mode, -1);
         #[cfg(madsim)]
-        if queue.overtakers.remove(&token).is_some() {
-            return Some((queued, owner));
-        }
+        ringfence_probes::plant!(ReaderOvertakesWriter if token > queue.frontier => return Some((queued, owner)));
         if owner {
             queue.owners -= 1;
             if queue.frontier == token {
@@ -163,12 +157,6 @@ impl Queues {
             if !queue.admits(queued.mode) {
                 break;
             }
-            #[cfg(madsim)]
-            match queue.meets_overtakers(token, queued.mode) {
-                Some(true) => continue,
-                Some(false) => break,
-                None => {}
-            }
             if let Some(queued) = queue.claims.get_mut(&token) {
                 Arc::make_mut(queued).granted_wall_ms = wall_ms;
             }
@@ -177,7 +165,7 @@ impl Queues {
             granted.push(token);
         }
         #[cfg(madsim)]
-        queue.overtake(&mut granted);
+        ringfence_probes::plant!(ReaderOvertakesWriter => granted.extend(queue.overtakers()));
         if queue.claims.is_empty() {
             self.by_name.remove(name);
         }
@@ -274,9 +262,7 @@ impl Queue {
 
     pub fn is_owner(&self, token: Token) -> bool {
         #[cfg(madsim)]
-        if self.overtakers.contains(&token) {
-            return true;
-        }
+        ringfence_probes::plant!(ReaderOvertakesWriter if self.overtakers().any(|it| it == token) => return true);
         token <= self.frontier && self.claims.contains_key(&token)
     }
 
@@ -369,44 +355,7 @@ impl Queue {
         }
     }
 
-    /// Planted bug: while readers own the lock, grants all waiting readers, even those behind a
-    /// writer.
-    #[cfg(madsim)]
-    fn overtake(&mut self, granted: &mut Vec<Token>) {
-        let first = self.claims.get_min().filter(|_| self.owners > 0);
-        if !ringfence_probes::plant!(ReaderOvertakesWriter) || first.is_none_or(|(_, first)| first.mode != Mode::Shared)
-        {
-            return;
-        }
-        let readers = self.waiters().filter(|(token, queued)| queued.mode == Mode::Shared && !self.is_owner(*token));
-        let readers: Vec<Token> = readers.map(|(token, _)| token).collect();
-        for token in readers {
-            if let Some(queued) = self.claims.get_mut(&token) {
-                Arc::make_mut(queued).granted_wall_ms = queued.claimed_wall_ms.max(1);
-            }
-            self.overtakers.insert(token);
-            granted.push(token);
-        }
-    }
-
-    /// For the planted bug: returns `Some(true)` if this claim has already been granted out of
-    /// order, and `Some(false)` if this claim must wait for other claims that were granted out of
-    /// order.
-    #[cfg(madsim)]
-    fn meets_overtakers(&mut self, token: Token, mode: Mode) -> Option<bool> {
-        if self.overtakers.remove(&token).is_some() {
-            self.owners += 1;
-            self.frontier = token;
-            return Some(true);
-        }
-        (mode != Mode::Shared && !self.overtakers.is_empty()).then_some(false)
-    }
-
     fn verify(&self) -> Result<(), String> {
-        #[cfg(madsim)]
-        if !self.overtakers.is_empty() {
-            return Ok(());
-        }
         let mut expected = Queue { set_permits: self.set_permits, ..Queue::default() };
         for (token, queued) in &self.claims {
             if let Mode::Semaphore(permits) = queued.mode

@@ -52,10 +52,6 @@ pub(crate) struct Keyspace {
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
-    /// The oldest revision in the snapshot that this state was loaded from. Only a planted bug
-    /// reads this field.
-    #[cfg(madsim)]
-    pub restored_oldest: Option<Revision>,
 }
 
 /// The next revision, while it is being built.
@@ -293,16 +289,6 @@ impl Keyspace {
     /// See [`crate::State::spill`].
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize) -> bool {
         self.history.spill(batch, versions_max, self.compacted)
-    }
-
-    /// Planted bug: derives the revision from the live keys, as if the snapshot didn't store the
-    /// revision.
-    #[cfg(madsim)]
-    pub fn forget_revision_by_mistake(&mut self) {
-        if ringfence_probes::plant!(TokenResetBySnapshot) {
-            let newest = self.live.iter().map(PackedVersion::mod_revision).max();
-            self.revision = newest.unwrap_or(0);
-        }
     }
 
     /// Returns the versions at or below the compacted revision, in key order.

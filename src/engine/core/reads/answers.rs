@@ -108,7 +108,7 @@ impl Query for Queues {
         let start: Bound<&[u8]> =
             if self.after < self.prefix { Bound::Included(&self.prefix) } else { Bound::Excluded(&self.after) };
         #[cfg(madsim)]
-        let start = crate::mistakes::page_start(start);
+        ringfence_probes::plant!(PageBeginsWithLast => let start = crate::mistakes::inclusive(start));
         // An empty `after` or prefix sorts before every name.
         let named = state.queues.from(start).take_while(|(name, _)| names.contains(name));
         let summary = |(name, queue): (&Bytes, &crate::claims::queues::Queue)| {

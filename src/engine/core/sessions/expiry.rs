@@ -15,6 +15,8 @@ impl Step<'_> {
     /// is limited, so that a burst of expiries never stalls the log. If expired sessions or keys
     /// remain, the leader proposes another entry.
     pub fn expire(&mut self) {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(ExpiredSessionRenewed => self.overlook_due_sessions());
         let (mut sessions, mut keys) = (0, 0);
         while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {
             if deadline_ms > self.state.clock_ms || sessions == EXPIRIES_PER_ENTRY_MAX || keys >= DELETE_KEYS_MAX {
@@ -28,8 +30,6 @@ impl Step<'_> {
             if deadline_ms != CLOSED_MS && self.state.sessions.get(id).is_none() {
                 self.outcome.expired.push(id);
             }
-            #[cfg(madsim)]
-            self.due_exactly.extend((deadline_ms == self.state.clock_ms).then_some(id));
             #[cfg(madsim)]
             if self.outcome.granted.len() > granted {
                 ringfence_probes::hit(ringfence_probes::marks::WAITER_GRANTED_AFTER_EXPIRY);

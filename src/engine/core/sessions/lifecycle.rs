@@ -73,8 +73,13 @@ impl Step<'_> {
         let ttl_ms = self.state.sessions.renew(id, self.state.clock_ms);
         #[cfg(madsim)]
         if ttl_ms.is_none() {
-            return crate::mistakes::renewed_too_late(id, &self.outcome.expired, &self.due_exactly);
+            ringfence_probes::hit(ringfence_probes::marks::RENEWAL_AFTER_EXPIRY);
+            if self.outcome.expired.contains(&id) {
+                ringfence_probes::hit(ringfence_probes::marks::RENEWAL_IN_LAST_ENTRY);
+            }
         }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(ExpiredSessionRenewed if ttl_ms.is_none() => return self.renew_overlooked(id));
         let ttl_ms = ttl_ms?;
         #[cfg(madsim)]
         ringfence_probes::effects::note(|effects| effects.renewed.push(id.0));

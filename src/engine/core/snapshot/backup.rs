@@ -86,7 +86,7 @@ impl State {
             return Err(BadJump::Zero);
         }
         #[cfg(madsim)]
-        let jump = if ringfence_probes::plant!(RestoreWithoutJump) { 1 } else { jump };
+        ringfence_probes::plant!(RestoreWithoutJump => let jump = 1);
         let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
         let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
         self.instance = 0;
@@ -96,7 +96,7 @@ impl State {
         self.keyspace.compact(newest);
         let ids: Vec<_> = self.sessions.iter().map(|(id, _)| id).collect();
         #[cfg(madsim)]
-        let ids = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsDeadlines, ids.into_iter());
+        ringfence_probes::plant!(RestoreKeepsDeadlines => let ids = Vec::new());
         for id in ids {
             self.sessions.renew(id, self.clock_ms);
         }
@@ -112,7 +112,7 @@ impl State {
         let attached = || before.sessions.iter().filter(|(_, session)| session.kind == SessionKind::Attached);
         let waiting = before.queues.from(Bound::Unbounded).flat_map(|(_, queue)| queue.waiters());
         #[cfg(madsim)]
-        let waiting = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsWaiters, waiting);
+        let waiting = waiting.filter(|_| !ringfence_probes::plant!(RestoreKeepsWaiters));
         let mut step = Step::new(self, 0);
         let (mut draft, mut queues) = (step.draft(), BTreeSet::new());
         for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {

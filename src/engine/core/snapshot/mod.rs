@@ -202,7 +202,7 @@ impl State {
     fn records_with(&self, level: u32, instance: u64) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
         let sequential = self.sequential;
         #[cfg(madsim)]
-        let sequential = if ringfence_probes::plant!(NamesResetBySnapshot) { 0 } else { sequential };
+        ringfence_probes::plant!(NamesResetBySnapshot => let sequential = 0);
         let header = Record::Header(Header {
             format: FORMAT,
             revision: self.keyspace.revision,
@@ -223,11 +223,11 @@ impl State {
             Record::Permits(Permits { name: name.clone(), permits, owners })
         });
         #[cfg(madsim)]
-        let permits = crate::mistakes::forgotten(ringfence_probes::Bug::PermitsMissingInSnapshot, permits);
+        let permits = permits.filter(|_| !ringfence_probes::plant!(PermitsMissingInSnapshot));
         let claims = self.queues.from(Bound::Unbounded).flat_map(|(name, queue)| claim_records(name, queue));
         let claims = claims.filter(move |record| level >= LEVEL_CALLS || !matches!(record, Record::Calls(_)));
         #[cfg(madsim)]
-        let claims = crate::mistakes::forgotten(ringfence_probes::Bug::QueueMissingInSnapshot, claims);
+        let claims = claims.filter(|_| !ringfence_probes::plant!(QueueMissingInSnapshot));
         let roles = self.rules.roles.values().map(|role| Record::Role(role.clone()));
         let users = self.rules.users.values().map(|user| Record::User(user.clone()));
         let nodes = self.nodes.iter().map(|(key, node)| Record::Node(key.clone(), node.record.clone()));
@@ -267,7 +267,7 @@ fn session_records(id: SessionId, session: &sessions::Session) -> impl Iterator<
         Record::Remembered(Remembered { session: id, sequence, command: first.command, result })
     });
     #[cfg(madsim)]
-    let remembered = crate::mistakes::forgotten(ringfence_probes::Bug::RetriesMissingInSnapshot, remembered);
+    let remembered = remembered.filter(|_| !ringfence_probes::plant!(RetriesMissingInSnapshot));
     std::iter::once(record).chain(remembered)
 }
 

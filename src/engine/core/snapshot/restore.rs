@@ -277,10 +277,9 @@ impl Restoring {
         state.nodes = state.nodes.recounted(&state.keyspace)?;
         state.verify_invariants()?;
         #[cfg(madsim)]
-        {
-            state.keyspace.forget_revision_by_mistake();
-            state.keyspace.restored_oldest = Some(state.keyspace.compacted);
-        }
+        ringfence_probes::plant!(TokenResetBySnapshot => crate::mistakes::forget_revision(&mut state.keyspace));
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OldestVersionMissing => crate::mistakes::lose_oldest(&state.keyspace));
         Ok(self.state)
     }
 }

@@ -156,7 +156,7 @@ impl Step<'_> {
         }
         let revision = self.commit(draft);
         #[cfg(madsim)]
-        crate::mistakes::skip_ownerless(&mut queues, &self.state.queues);
+        ringfence_probes::plant!(DeletedClaimHasNoHeir => queues.retain(|name| !self.is_ownerless(name)));
         queues.iter().for_each(|name| self.settle(name));
         Ok((revision, results))
     }

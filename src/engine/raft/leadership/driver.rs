@@ -10,6 +10,8 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{AlarmKind, REMOVED, explain};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::peer::Motive;
 
 use super::{
@@ -171,11 +173,9 @@ impl Driver {
 
     fn isolate(&self, isolation: Option<Isolation>) {
         #[cfg(madsim)]
-        match isolation {
-            Some(Isolation::Unreachable(_)) if ringfence_probes::plant!(MutedFollowerStaysReady) => return,
-            Some(Isolation::InMinorityWith(_)) if ringfence_probes::plant!(MinorityFollowerStaysReady) => return,
-            _ => {}
-        }
+        plant!(MutedFollowerStaysReady if matches!(isolation, Some(Isolation::Unreachable(_))) => return);
+        #[cfg(madsim)]
+        plant!(MinorityFollowerStaysReady if matches!(isolation, Some(Isolation::InMinorityWith(_))) => return);
         if !self.eligibility.heard.isolate(isolation) {
             return;
         }

@@ -118,7 +118,7 @@ impl Admission {
     pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
         let (node, own) = (self.node, self.instance.get());
         #[cfg(madsim)]
-        let own = if ringfence_probes::plant!(InstanceNotCompared) { instance } else { own };
+        ringfence_probes::plant!(InstanceNotCompared => let own = instance);
         if own == instance || own == 0 || instance == 0 {
             return None;
         }

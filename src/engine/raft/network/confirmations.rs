@@ -66,7 +66,7 @@ impl Unconfirmed {
     pub async fn take(raft: &Raft, pool: &Pool) -> Result<Self, ReadIndexError> {
         let announced = pool.traffic().announced();
         #[cfg(madsim)]
-        let announced = announced.filter(|_| !ringfence_probes::plant!(ReadMissesAnnounced));
+        ringfence_probes::plant!(ReadMissesAnnounced => let announced = None);
         let state = read_state(raft, move |state| {
             let vote = *state.vote_ref();
             if state.server_state != ServerState::Leader {
@@ -88,10 +88,7 @@ impl Unconfirmed {
         let follows = vote.leader_id == self.vote.leader_id;
         let confirming = BTreeSet::from([self.vote.leader_id.node_id, follower]);
         #[cfg(madsim)]
-        let (follows, confirming) = {
-            ringfence_probes::plant!(AnyFollowerConfirms if follows => return Some(self.index));
-            (follows || ringfence_probes::plant!(ReadersVoteNotCompared), with_earlier(confirming))
-        };
+        let (follows, confirming) = crate::mistakes::miscount(follows, confirming, &self.members);
         (follows && self.is_majority(&confirming)).then_some(self.index)
     }
 
@@ -144,15 +141,4 @@ impl Unconfirmed {
     fn is_majority(&self, members: &BTreeSet<u64>) -> bool {
         has_majorities(members, self.members.membership().get_joint_config())
     }
-}
-
-/// Planted mistake: the votes in earlier requests count too.
-#[cfg(madsim)]
-fn with_earlier(mut confirming: BTreeSet<u64>) -> BTreeSet<u64> {
-    thread_local!(static EARLIER: std::cell::Cell<BTreeSet<u64>> = const { std::cell::Cell::new(BTreeSet::new()) });
-    if ringfence_probes::plant!(ReadersVoteKept) {
-        confirming.extend(EARLIER.take());
-        EARLIER.set(confirming.clone());
-    }
-    confirming
 }

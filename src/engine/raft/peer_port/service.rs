@@ -7,6 +7,8 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft_rt::WatchReceiver;
 use parking_lot::Mutex;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::{peer as pb, storage};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -125,9 +127,7 @@ impl PeerService {
             if is_notice {
                 notices.note(&request);
                 #[cfg(madsim)]
-                if let Some(entry) = request.prev_log_id.filter(|_| ringfence_probes::plant!(FollowerCommitsUnsynced)) {
-                    notices.synced(&parts, entry);
-                }
+                plant!(FollowerCommitsUnsynced => request.prev_log_id.inspect(|id| notices.synced(&parts, *id)));
             }
             Ok(request)
         };

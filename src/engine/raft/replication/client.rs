@@ -24,8 +24,6 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
-#[cfg(madsim)]
-use super::search::Follower as _;
 use super::{heartbeats::Heartbeats, notices::Notices, search::Search};
 use crate::network::{
     append, ask, convert,
@@ -243,11 +241,7 @@ impl Link {
         let Network { pool, reply_timeout, .. } = &self.network;
         let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
         #[cfg(madsim)]
-        if let Some([stores, commits]) = self.network.notices.commit_by_mistake(probe, self.target)
-            && matches!(follower.append(&stores).await, Ok(Ok(_)))
-        {
-            drop(follower.append(&commits).await);
-        }
+        ringfence_probes::plant!(EarlierTermCommitted => self.network.notices.commit_earlier(&follower, probe).await);
         let answer = self.search.probe(&follower, probe, *self.acknowledged.get_mut() > 0).await;
         answer.inspect(|answer| self.note_answer(answer)).map_err(rpc_error)
     }

@@ -6,6 +6,10 @@
 //! A notice is an empty request on the replication stream that names the durable entry. So it
 //! follows that entry, and a member of an earlier version answers it like any other request.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock, Weak},
@@ -88,18 +92,6 @@ impl Notices {
             }))
         })
     }
-
-    /// Planted mistake: returns requests that first store, and then commit, a probe's entries of
-    /// earlier terms, if the leader's disk has them too.
-    #[cfg(madsim)]
-    pub fn commit_by_mistake(&self, probe: &Request, to: u64) -> Option<[Request; 2]> {
-        let leader = self.0.get().filter(|_| ringfence_probes::plant!(EarlierTermCommitted))?;
-        let earlier = probe.entries.iter().filter(|entry| entry.log_id.leader_id != probe.vote.leader_id);
-        let stores = Request { entries: earlier.cloned().collect(), ..*probe };
-        let last = stores.entries.last()?.log_id;
-        let commits = Request { prev_log_id: Some(last), leader_commit: Some(last), entries: Vec::new(), ..*probe };
-        (leader.durable(probe.vote, last, to) == Some(last)).then_some([stores, commits])
-    }
 }
 
 impl Leader {
@@ -108,7 +100,7 @@ impl Leader {
     fn durable(&self, vote: Vote, sent: LogId, to: u64) -> Option<LogId> {
         let entry = self.flushed.get().filter(|flushed| flushed.vote == vote)?.last_log_id?.min(sent);
         #[cfg(madsim)]
-        let entry = if ringfence_probes::plant!(LeaderAnnouncesUnsynced) { sent } else { entry };
+        ringfence_probes::plant!(LeaderAnnouncesUnsynced => let entry = sent);
         let metrics = self.metrics.borrow_watched();
         let members = &metrics.membership_config;
         // Metrics from before the entry may lack a change of voters.

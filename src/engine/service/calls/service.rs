@@ -182,7 +182,7 @@ impl Service {
     pub async fn whole_state(&self) -> Result<(State, Header)> {
         let fresh = self.fresh(Freshness::Linearizable);
         #[cfg(madsim)]
-        let fresh = if ringfence_probes::plant!(BackupOfTheStale) { async { Ok(()) }.boxed() } else { fresh };
+        ringfence_probes::plant!(BackupOfTheStale => let fresh = async { Ok(()) }.boxed());
         fresh.await?;
         self.state_for_admin().await
     }

@@ -18,6 +18,8 @@
 #[cfg(test)]
 mod claim_tests;
 mod hold;
+#[cfg(madsim)]
+mod mistakes;
 mod order;
 mod successor;
 #[cfg(test)]

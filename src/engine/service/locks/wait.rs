@@ -15,6 +15,8 @@ use ringfence_core::{
     Claim, ClaimView, Refusal, Reply, Request, Span, Token,
     query::{CallsOf, ClaimByKey, Queue},
 };
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
@@ -80,7 +82,12 @@ impl<'a> Wait<'a> {
     pub async fn propose(&mut self, requests: Vec<Request>) -> Result<Vec<ClaimView>> {
         let views = claimed(self.send(requests).await?, self.claims.len())?;
         self.joined = Some(Instant::now());
-        if views.len() == 1 || order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
+        if views.len() == 1 || order::are_consecutive(&views) {
+            return Ok(views);
+        }
+        #[cfg(madsim)]
+        plant!(GrantAfterUnknownRequeue => return super::mistakes::or_former(self.requeue().await, views));
+        self.requeue().await
     }
 
     /// Waits until all claims are owners.
@@ -151,7 +158,10 @@ impl<'a> Wait<'a> {
                 Place::Waiting => any_raised(&mut signals).await,
                 Place::OutrankedIn(time) if !time.is_zero() => signals[0].raised_within(time).await,
                 Place::OutrankedIn(_) => {
-                    views = self.requeue(views).await?;
+                    let requeued = self.requeue().await;
+                    #[cfg(madsim)]
+                    plant!(GrantAfterUnknownRequeue => let requeued = super::mistakes::or_former(requeued, views));
+                    views = requeued?;
                     member.replica.wait_revision(newest_token(&views)).await;
                 }
             }
@@ -173,13 +183,11 @@ impl<'a> Wait<'a> {
 
     /// Moves the claims to the back of their queues. The state leaves them in place if another call
     /// may have reported their tokens.
-    async fn requeue(&mut self, _before: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
+    async fn requeue(&mut self) -> Result<Vec<ClaimView>> {
         self.has_requeued = true;
         let level = self.service.member().replica.level();
         let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
         let replies = match self.send(requests).await {
-            #[cfg(madsim)]
-            Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
             // The claims' tokens are unknown now. The client's retry finds them.
             Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
             replies => replies?,
@@ -197,13 +205,7 @@ impl<'a> Wait<'a> {
         let (service, call) = (self.service.clone(), Arc::new(()));
         let claiming = tokio::spawn(Interest::current().while_alive(&call).scope(async move {
             #[cfg(madsim)]
-            if requests.iter().filter(|it| matches!(it.command, ringfence_core::Command::Claim(_))).count() > 1
-                && ringfence_probes::plant!(SetInTwoEntries)
-            {
-                let mut last = requests.split_off(requests.len() - 1);
-                let replies = service.execute(&mut requests, Scope::All, &mut 0).await?;
-                return Ok([replies, service.execute(&mut last, Scope::All, &mut 0).await?].concat());
-            }
+            plant!(SetInTwoEntries => return super::mistakes::execute_apart(&service, requests).await);
             service.execute(&mut requests, Scope::All, &mut 0).await
         }));
         let outcome = self.claiming.insert(claiming).await;

@@ -87,7 +87,7 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
             let begun = Instant::now();
             let entry = Entry { clock_ms: clock.now_ms(), wall_ms: wall_ms(), requests };
             #[cfg(madsim)]
-            inner.replica.foresee(&entry);
+            ringfence_probes::plant!(UncommittedEvent => inner.replica.foresee(&entry));
             match node.propose_placed(entry, placements).await {
                 Ok(proposed) => {
                     let time = begun.elapsed();
@@ -108,9 +108,8 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
         Way::There(leader) => {
             let last = batch.lock().iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
             let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
-            // Planted mistake: time out too early, and resend writes that may have been applied.
             #[cfg(madsim)]
-            let left = if ringfence_probes::plant!(ForwardedTwice) { left / 8 } else { left };
+            ringfence_probes::plant!(ForwardedTwice => let left = left / 8);
             #[cfg(madsim)]
             ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
             let begun = Instant::now();

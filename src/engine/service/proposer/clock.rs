@@ -80,7 +80,7 @@ impl Clock {
         let gap = ringfence_probes::hooks::drifted(gap);
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
         #[cfg(madsim)]
-        let counted = if ringfence_probes::plant!(PauseCounted) { gap } else { counted };
+        ringfence_probes::plant!(PauseCounted => let counted = gap);
         if !reading.is_stopped {
             reading.at += counted;
         }

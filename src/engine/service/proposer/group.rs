@@ -158,17 +158,11 @@ impl Group {
         };
         let answer = if self.maybe_done && last_alone { Err(WriteError::Unknown) } else { answer };
         #[cfg(madsim)]
-        let answer = if ringfence_probes::plant!(LostAnswerForgotten) { self.forget_attempts(answer) } else { answer };
+        ringfence_probes::plant!(LostAnswerForgotten => let answer = self.forget_attempts(answer));
         for span in self.spans {
             span.record_write(answer.as_ref().err().map(|error| error as &dyn Display));
         }
         let _ = self.answer.send(answer);
-    }
-
-    /// Planted mistake: after retrying until the deadline, reports that nothing was applied.
-    #[cfg(madsim)]
-    fn forget_attempts(&self, answer: Result<Replies, WriteError>) -> Result<Replies, WriteError> {
-        if self.repeatable && self.deadline <= Instant::now() { answer.or(Err(WriteError::NoLeader)) } else { answer }
     }
 }
 

@@ -89,7 +89,7 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
                     ringfence_probes::hit(ringfence_probes::marks::SESSIONS_TAKEN_OVER);
                 }
                 #[cfg(madsim)]
-                let state_ms = if ringfence_probes::plant!(LeaseNotCarriedOver) { 0 } else { state_ms };
+                ringfence_probes::plant!(LeaseNotCarriedOver => let state_ms = 0);
                 tracing::info!(term, state_ms, "leading; the clock continues from the log's last timestamp");
                 return Arc::new(Clock::take_over(term, state_ms, Instant::now()));
             }

@@ -23,6 +23,8 @@ mod group;
 mod inner;
 mod interest;
 mod leader;
+#[cfg(madsim)]
+mod mistakes;
 mod pauses;
 pub mod queueing;
 mod renewals;

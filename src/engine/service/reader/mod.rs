@@ -9,6 +9,8 @@
 
 mod errors;
 mod long;
+#[cfg(madsim)]
+mod mistakes;
 #[cfg(test)]
 mod tests;
 
@@ -235,12 +237,7 @@ async fn run(inner: Arc<Inner>) {
         () = inner.stopping.wait() => Err(ReadError::Stopping),
     };
     #[cfg(madsim)]
-    {
-        let earlier = inner.rounds.lock().waiting.len();
-        ringfence_probes::messages::wait_for_confirmation().await;
-        let late = || inner.rounds.lock().waiting.split_off(earlier).into_iter();
-        ringfence_probes::plant!(ReadJoinsRound => late().for_each(|read| drop(read.send(index.clone()))));
-    }
+    inner.delay_confirmation(&index, ringfence_probes::plant!(ReadJoinsRound)).await;
     let mut rounds = inner.rounds.lock();
     rounds.running -= 1;
     rounds.in_rounds -= waiting.len();
@@ -267,8 +264,7 @@ async fn next_round(inner: &Inner) -> Vec<oneshot::Sender<Result<u64, ReadError>
             }
             let at = rounds.pace.next_at(rounds.running, now);
             #[cfg(madsim)]
-            let at =
-                if ringfence_probes::plant!(ReadJoinsRound) && rounds.running > 0 { Some(now + PATIENCE) } else { at };
+            ringfence_probes::plant!(ReadJoinsRound if rounds.running > 0 => let at = Some(now + PATIENCE));
             let Some(at) = at else {
                 rounds.pace.sent(now);
                 rounds.running += 1;

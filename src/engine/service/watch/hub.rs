@@ -8,6 +8,8 @@ use std::sync::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::{Change, ClaimView, EventKind, Outcome, Reply, Revision, State, query::Stats};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_replica::{Observer, Replica};
 
 use super::{
@@ -190,7 +192,7 @@ impl Hub {
         self.probation.observe(outcome);
         for grant in outcome.granted.iter().chain(&outcome.ended) {
             #[cfg(madsim)]
-            ringfence_probes::plant!(ExpiryWakesNobody if !outcome.expired.is_empty() => break);
+            plant!(ExpiryWakesNobody if !outcome.expired.is_empty() => break);
             self.claims.raise(&grant.key);
         }
         for reply in &outcome.replies {
@@ -235,7 +237,7 @@ impl Hub {
                 #[cfg(madsim)]
                 if !position.waiting.is_empty() {
                     ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_EVENTS);
-                    ringfence_probes::plant!(SnapshotDropsEvents => position.waiting.clear());
+                    plant!(SnapshotDropsEvents => position.waiting.clear());
                 }
                 if position.live && position.waiting.is_empty() {
                     position.next = position.next.max(feeds.published + 1);
@@ -252,7 +254,7 @@ impl Hub {
         #[cfg(madsim)]
         if !self.claims.is_empty() {
             ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_WAITERS);
-            ringfence_probes::plant!(SnapshotWakesNobody => return);
+            plant!(SnapshotWakesNobody => return);
         }
         self.claims.raise_all();
     }
@@ -274,7 +276,7 @@ impl Hub {
         let position = feed.position();
         let all_sent = position.live && position.waiting.is_empty();
         #[cfg(madsim)]
-        let all_sent = all_sent || ringfence_probes::plant!(ProgressAhead);
+        let all_sent = all_sent || plant!(ProgressAhead);
         if all_sent {
             // A watch that starts at a future revision reports no progress before its start.
             (position.next <= feeds.published + 1).then_some(feeds.published)
@@ -308,11 +310,8 @@ impl Observer for HubObserver {
     fn applied(&self, _index: u64, outcome: &Outcome) {
         if let Some(hub) = self.0.upgrade() {
             #[cfg(madsim)]
-            let published = hub.feeds.lock().published;
+            plant!(UncommittedEvent if _index == 0 => let outcome = &Outcome { revision: 0, ..outcome.clone() });
             hub.publish(outcome);
-            // A bug planted to test the simulation: publishes events that were never committed.
-            #[cfg(madsim)]
-            ringfence_probes::plant!(UncommittedEvent if _index == 0 => hub.feeds.lock().published = published);
         }
     }
 

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use ringfence_core::{Change, Event, KeyVersion, Revision, query::Stats};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 
 use super::{
     Begin, Hub, Mailbox, Outbox,
@@ -195,10 +197,7 @@ impl Watching {
             Found::Buffered(changes) => {
                 is_drained = self.feed.position().pass(&changes);
                 #[cfg(madsim)]
-                let changes = match ringfence_probes::plant!(ChangeSentTwice) {
-                    true => changes.into_iter().flat_map(|change| [change.clone(), change]).collect(),
-                    false => changes,
-                };
+                plant!(ChangeSentTwice => let changes = changes.into_iter().flat_map(|it| [it.clone(), it]).collect());
                 Step::Events(changes)
             }
             Found::History { changes, upto } => self.passed(changes, upto),

@@ -313,8 +313,6 @@ impl Session {
         })?;
         let start_revision = opened.next_revision();
         self.timers.insert((due, create.watch_id));
-        // A bug planted to test the simulation: reports the current revision to a watch that hasn't
-        // received its history yet.
         #[cfg(madsim)]
         ringfence_probes::plant!(ProgressAhead => self.owed.push(create.watch_id));
         Ok(start_revision)

@@ -10,6 +10,8 @@ use ringfence_core::{
     Revision, State,
     tree::{Children, Node, permission},
 };
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_service::{ServiceError, metrics::Outcome};
 use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op};
 use tokio::time::sleep;
@@ -40,12 +42,12 @@ impl Connection<'_> {
                 }
             }
             #[cfg(madsim)]
-            ringfence_probes::plant!(ZkReplyOutOfTurn => self.queue.move_read_to_head());
+            plant!(ZkReplyOutOfTurn => self.queue.move_read_to_head());
             match self.queue.slots().front().map(|head| (head.op, &head.stage)) {
                 Some((_, Stage::Read(_))) => self.read()?,
                 Some((op, &Stage::Done(revision, _))) => {
                     #[cfg(madsim)]
-                    ringfence_probes::plant!(ZkReplyBeforeEvent => { self.reply_early(revision); continue });
+                    plant!(ZkReplyBeforeEvent => { self.seen = self.seen.max(revision); self.reply(); continue });
                     let applied = self.observed();
                     self.send_events(if op == op::CLOSE_SESSION { applied } else { revision })?;
                     self.reply();
@@ -194,18 +196,10 @@ impl Connection<'_> {
         self.traffic.last.note(op, xid, zxid, arrived.elapsed());
     }
 
-    /// A bug planted to test the simulation: replies without first sending the events up to the
-    /// reply's revision.
-    #[cfg(madsim)]
-    fn reply_early(&mut self, revision: Revision) {
-        self.seen = self.seen.max(revision);
-        self.reply();
-    }
-
     /// Moves the events up to a revision to the output.
     fn send_events(&mut self, up_to: Revision) -> Result<(), Closed> {
         #[cfg(madsim)]
-        ringfence_probes::plant!(ZkOwnZxid => self.seen = up_to);
+        plant!(ZkOwnZxid => self.seen = up_to);
         self.seen = self.seen.max(up_to);
         while let Some(notice) = self.client.next_notice(self.seen)? {
             if self.may_see(&notice) {

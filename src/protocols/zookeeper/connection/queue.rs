@@ -1,5 +1,9 @@
 //! A connection's unanswered requests, and the rule by which writes overtake waiting reads.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use ringfence_core::{Command, Reply, Revision};
@@ -100,13 +104,6 @@ impl Queue {
         self.slots.front_mut().map(|head| std::mem::replace(&mut head.stage, stage))
     }
 
-    #[cfg(madsim)]
-    pub fn move_read_to_head(&mut self) {
-        if let Some(index) = self.slots.iter().position(|slot| slot.op == op::GET_DATA) {
-            self.slots.make_contiguous()[..=index].rotate_right(1);
-        }
-    }
-
     pub fn pop(&mut self) -> Option<Slot> {
         let slot = self.slots.pop_front()?;
         self.bytes -= slot.bytes;
@@ -122,7 +119,7 @@ impl Queue {
         let (mut commands, mut bytes) = (Vec::with_capacity(count), 0);
         for slot in self.slots.iter_mut().filter(|slot| matches!(slot.stage, Stage::Write(_))).take(count) {
             #[cfg(madsim)]
-            ringfence_probes::plant!(ZkLocalSequence => number_locally(slot));
+            ringfence_probes::plant!(ZkLocalSequence => slot.number_locally());
             let Stage::Write(write) = &slot.stage else { continue };
             let over_quota = match quotas.next(write) {
                 Verdict::Fits => None,
@@ -198,17 +195,6 @@ fn note_paths<'a>(request: &'a Request, read: &mut BTreeSet<&'a str>) -> bool {
         Request::MultiRead(parts) => parts.iter().all(|part| note_paths(part, read)),
         Request::Sync { .. } => true,
         _ => false,
-    }
-}
-
-/// A bug planted to test the simulation: the member numbers a sequential node itself.
-#[cfg(madsim)]
-fn number_locally(slot: &mut Slot) {
-    if let Stage::Write(Request::Create(create)) = &mut slot.stage
-        && matches!(writes::mode(create), Ok((_, true)))
-    {
-        create.flags = ringfence_zookeeper_wire::flags::EPHEMERAL;
-        create.path += &format!("{:010}", slot.number);
     }
 }
 

@@ -185,7 +185,9 @@ impl Follower {
                     self.tried.push(address);
                     #[cfg(madsim)]
                     if let (Position::From(next), None) = (&mut self.position, &self.ready) {
-                        super::mistakes::resume_watch(next);
+                        ringfence_probes::hit(ringfence_probes::marks::WATCH_RESUMED);
+                        ringfence_probes::plant!(WatchResumesEarly if *next > 1 => *next -= 1);
+                        ringfence_probes::plant!(WatchResumesLate => *next += 1);
                     }
                 }
             }
@@ -201,7 +203,11 @@ impl Follower {
         // its first part.
         let parts = Parts::default();
         #[cfg(madsim)]
-        let parts = super::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
+        if !self.parts.events.is_empty() {
+            ringfence_probes::hit(ringfence_probes::marks::BROKE_BETWEEN_PARTS);
+        }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(PartsKeptAfterBreak => let parts = std::mem::take(&mut self.parts));
         self.parts = parts;
         let known = self.dispatcher.known();
         let member = self.dispatcher.member(address);

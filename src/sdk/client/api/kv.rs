@@ -1,7 +1,13 @@
 //! Keys: reading, writing, transactions.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::time::Duration;
 
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::v1;
 
 use super::{
@@ -104,12 +110,8 @@ impl Kv {
         let request = v1::PutRequest { request_id: number.as_ref().map(|number| number.id), ..request };
         let plan = self.plan("put", bound);
         #[cfg(madsim)]
-        let forgets_attempts = !request.sequential && ringfence_probes::plant!(LastRefusalCounts);
+        plant!(LastRefusalCounts if !request.sequential => return self.put_badly(plan, request).await);
         let answer = self.client.call(plan, request).await;
-        #[cfg(madsim)]
-        if forgets_attempts && let Err(Failure { error: error @ Error::Refused { .. }, .. }) = answer {
-            return Err(error);
-        }
         Ok(put_result(answer.map_err(write_error)?.body))
     }
 
@@ -241,7 +243,7 @@ const TRANSIENT_REFUSALS: &[&str] = &[
 fn write_error(failure: Failure) -> Error {
     let is_transient = match &failure.error {
         #[cfg(madsim)]
-        Error::SessionLost { .. } if ringfence_probes::plant!(LostSessionCounts) => false,
+        Error::SessionLost { .. } if plant!(LostSessionCounts) => false,
         Error::SessionLost { .. } => true,
         Error::Refused { reason, .. } => TRANSIENT_REFUSALS.contains(&reason.as_str()),
         _ => false,

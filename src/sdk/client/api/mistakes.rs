@@ -1,20 +1,22 @@
-//! Bugs that the simulation plants in watches on purpose. Only the simulation compiles this file. A
-//! function has no effect unless its bug is enabled.
+//! The longer planted mistakes of writes. [`ringfence_probes::Bug`] describes each.
 
-use ringfence_probes::{hit, marks, plant};
+use ringfence_proto::v1;
 
-/// Resumes a broken watch one revision too early or too late.
-pub(super) fn resume_watch(next: &mut u64) {
-    hit(marks::WATCH_RESUMED);
-    plant!(WatchResumesEarly if *next > 1 => *next -= 1);
-    plant!(WatchResumesLate => *next += 1);
-}
+use crate::{
+    api::{
+        convert::put_result,
+        kv::{Kv, write_error},
+        types::PutResult,
+    },
+    call::{Error, Failure, Plan, Result},
+};
 
-/// Planted bug: after a stream breaks, keeps the partly received revision, so its events arrive
-/// twice. `events` is their number.
-pub(super) fn kept_parts<P: Default>(events: usize, parts: &mut P) -> Option<P> {
-    if events > 0 {
-        hit(marks::BROKE_BETWEEN_PARTS);
+impl Kv {
+    /// For `LastRefusalCounts`.
+    pub(super) async fn put_badly(&self, plan: Plan, request: v1::PutRequest) -> Result<PutResult> {
+        match self.client.call(plan, request).await {
+            Err(Failure { error: error @ Error::Refused { .. }, .. }) => Err(error),
+            answer => Ok(put_result(answer.map_err(write_error)?.body)),
+        }
     }
-    plant!(PartsKeptAfterBreak).then(|| std::mem::take(parts))
 }

@@ -18,8 +18,6 @@ mod keys;
 mod kv;
 mod level;
 mod locks;
-#[cfg(madsim)]
-mod mistakes;
 mod nodes;
 mod options;
 mod sessions;

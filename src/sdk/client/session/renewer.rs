@@ -357,7 +357,7 @@ impl Renewer {
     fn extend(&mut self, asked: Moment, answer: v1::SessionRenewResponse) {
         let sent = asked;
         #[cfg(madsim)]
-        let sent = if ringfence_probes::plant!(RenewalFromReceipt) { Moment::now() } else { sent };
+        ringfence_probes::plant!(RenewalFromReceipt => let sent = Moment::now());
         for renewal in answer.renewals {
             let Some(entry) = self.leases.get_mut(&renewal.session_id) else {
                 continue;

@@ -1,6 +1,10 @@
 //! The task that keeps one process in the fleet: it joins the fleet, acquires shares, and releases
 //! them.
 
+#[cfg(madsim)]
+#[path = "mistakes.rs"]
+mod mistakes;
+
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -361,18 +365,5 @@ impl Tenure<'_> {
 
     fn publish(&self) {
         self.member.status.send_modify(|status| status.shares = self.held.keys().copied().collect());
-    }
-
-    /// A deliberate bug for testing: starts the work as soon as the view shows the share as free,
-    /// before the lock is granted.
-    #[cfg(madsim)]
-    fn work_before_grant(&self, shares: &[u32]) {
-        for number in shares {
-            let ((stay, share), work) = (self.share(*number, self.view.revision() + 1), self.member.work.clone());
-            tokio::spawn(async move {
-                let _ = tokio::time::timeout(RETRY_PAUSE_MAX, share.run(&work, Duration::ZERO)).await;
-                drop(stay);
-            });
-        }
     }
 }

@@ -218,7 +218,7 @@ impl Reactor<'_> {
         let streams = self.streams;
         let checkpoint = Checkpoint::at(next);
         #[cfg(madsim)]
-        let checkpoint = if ringfence_probes::plant!(PlaceApart) { self.saved } else { checkpoint };
+        ringfence_probes::plant!(PlaceApart => let checkpoint = self.saved);
         loop {
             let (mut txn, mut versions) = (also.clone(), Vec::new());
             for (stream, append) in appends {

@@ -97,21 +97,19 @@ impl Query for LargerThan {
 /// Validates the revision that a read requests. Returns `None` if the read is at the newest
 /// revision.
 fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>, Refusal> {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(OldestRevisionRefused => crate::mistakes::refuse_oldest(keyspace, requested)?);
+    #[cfg(madsim)]
+    ringfence_probes::plant!(OldestVersionMissing => let requested = crate::mistakes::skip_lost(keyspace, requested));
     match requested {
         0 => Ok(None),
         requested if requested > keyspace.revision => {
             Err(Refusal::RevisionFuture { requested, newest: keyspace.revision })
         }
-        #[cfg(madsim)]
-        requested if requested == keyspace.compacted && crate::mistakes::refuses_oldest(keyspace) => {
-            Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted })
-        }
         requested if requested < keyspace.compacted => {
             Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted })
         }
         requested if requested == keyspace.revision => Ok(None),
-        #[cfg(madsim)]
-        requested if crate::mistakes::lacks_versions(keyspace, requested) => revision(keyspace, requested + 1),
         requested => Ok(Some(requested)),
     }
 }

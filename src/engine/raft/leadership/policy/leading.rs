@@ -126,14 +126,14 @@ impl Term {
             self.waits.clear();
             return false;
         }
-        let sending = |id: u64| own.sending.get(&id).copied().unwrap_or_default();
-        #[cfg(madsim)]
-        let (sending, doublings) = {
-            use crate::network::traffic::Sending;
-            let is_blind = ringfence_probes::plant!(SnapshotIsNoProgress);
-            let seen = move |id| Some(sending(id)).filter(|it: &Sending| !is_blind || it.snapshot_bytes == 0);
-            (move |id| seen(id).unwrap_or_default(), if is_blind { 0 } else { doublings })
+        let sending = |id: u64| {
+            let sending = own.sending.get(&id);
+            #[cfg(madsim)]
+            ringfence_probes::plant!(SnapshotIsNoProgress => let sending = sending.filter(|it| it.snapshot_bytes == 0));
+            sending.copied().unwrap_or_default()
         };
+        #[cfg(madsim)]
+        ringfence_probes::plant!(SnapshotIsNoProgress => let doublings = 0);
         // A voter that this member can't reach may well reach the others.
         let others_may_elect =
             step.is_majority(|id| id != own.id && table.answer(id).is_none_or(|it| fit_to_lead(&it.status).is_ok()));

@@ -17,6 +17,8 @@ use std::{
 
 use ringfence_consensus::Member;
 use ringfence_core::{State, levels::file_format, query::Stats, snapshot::Record};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::storage::{BackupHeader, Identity, Origin};
 
 use crate::{
@@ -97,10 +99,7 @@ impl FirstDisk<'_> {
             ..Identity::default()
         };
         #[cfg(madsim)]
-        let identity = match ringfence_probes::plant!(EachRestoreFounds) {
-            true => Identity { takes_part: true, origin: None, ..identity },
-            false => identity,
-        };
+        plant!(EachRestoreFounds => let identity = Identity { takes_part: true, origin: None, ..identity });
         engine.write(&[
             record::mark(Mark::Identity, &identity),
             record::mark(Mark::Vote, &codec::vote_to(&Vote::new_committed(FIRST, own.id))),

@@ -13,6 +13,8 @@
 
 use std::{fs, io, path::Path};
 
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::storage::Identity;
 
 use crate::storage::{
@@ -65,7 +67,7 @@ impl Contents<'_> {
         let refused = |name: &str, what: &str| Verdict::Refused(Flaw::new(&directory.join(name), what));
         let has_snapshots = covered.is_some() || unreadable.is_some();
         #[cfg(madsim)]
-        ringfence_probes::plant!(SnapshotProvesMembership if has_snapshots && identity.is_none() => return Verdict::Whole);
+        plant!(SnapshotProvesMembership if has_snapshots && identity.is_none() => return Verdict::Whole);
         // A member saves the leader's vote before it installs that leader's snapshot. So a snapshot
         // beside an empty log is plausible only if the member has followed a leader.
         let has_followed =

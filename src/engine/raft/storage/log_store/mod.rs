@@ -400,6 +400,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut index = self.shared.index.lock();
         let mut records = Vec::new();
         for entry in entries {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(VoterSwappedInOneStep => let entry = crate::mistakes::without_joint(entry));
             if index.last.is_none() {
                 index.first = entry.log_id.index;
             }

@@ -13,6 +13,8 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+#[cfg(madsim)]
+use ringfence_probes::plant;
 
 use super::index::Index;
 use crate::{
@@ -163,15 +165,13 @@ impl Worker {
                 batch.last = records.last().map(|(index, _)| *index).or(batch.last);
                 batch.writes.extend(records.into_iter().map(|(index, record)| Write::Append { index, record }));
                 #[cfg(madsim)]
-                ringfence_probes::plant!(AppendBeforeSync => return flushed.io_completed(Ok(())));
+                plant!(AppendBeforeSync => return flushed.io_completed(Ok(())));
                 Waiter::Append(flushed)
             }
             Job::Write { write, done } => {
-                #[cfg(madsim)]
-                let is_vote = matches!(write, Some(Write::Mark { mark: crate::storage::backends::Mark::Vote, .. }));
                 batch.writes.extend(write);
                 #[cfg(madsim)]
-                ringfence_probes::plant!(VoteBeforeSync if is_vote => return drop(done.send(Ok(()))));
+                plant!(VoteBeforeSync if crate::mistakes::is_vote(&batch.writes) => return drop(done.send(Ok(()))));
                 Waiter::Other(done)
             }
             Job::Purge { upto, mark, done } => {
@@ -195,7 +195,7 @@ impl Worker {
         #[cfg(madsim)]
         if result.is_err() {
             ringfence_probes::hit(ringfence_probes::marks::DISK_FAILED);
-            ringfence_probes::plant!(SyncErrorIgnored if sync => return Ok(()));
+            plant!(SyncErrorIgnored if sync => return Ok(()));
         }
         if let Err(error) = &result {
             self.failure.set_by_disk("the log can't be written", error);

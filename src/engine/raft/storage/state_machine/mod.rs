@@ -94,6 +94,13 @@ impl StateMachine {
     }
 }
 
+/// Reports an installed snapshot to the simulation.
+#[cfg(madsim)]
+fn note_install(restarted: bool) {
+    use ringfence_probes::{hit, marks};
+    hit(if restarted { marks::STARTED_WITH_SNAPSHOT } else { marks::SNAPSHOT_INSTALLED });
+}
+
 /// Reports the current voters to the simulation.
 #[cfg(madsim)]
 fn note_voters(membership: &crate::types::Membership, proposed_here: bool) {
@@ -129,6 +136,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut placements = Vec::new();
             let outcome = match entry.payload {
                 Payload::Normal(proposal) => {
+                    #[cfg(madsim)]
+                    ringfence_probes::plant!(ExpiryByFollowersClock => let proposal = proposal.restamped());
                     let begun = Instant::now();
                     let outcome = self.replica.apply_of(entry.log_id.leader_id.node_id, index, Some(&proposal.entry));
                     let time = begun.elapsed();
@@ -190,7 +199,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         #[cfg(madsim)]
         self.disk.log.file_written().await;
         #[cfg(madsim)]
-        let restarted = self.install_by_mistake(meta, &state).await;
+        let restarted = self.last_applied.is_none();
+        #[cfg(madsim)]
+        note_install(restarted);
+        #[cfg(madsim)]
+        ringfence_probes::plant!(SnapshotInTwoSteps if !restarted => self.install_numbers(meta, &state).await);
         self.disk.follow_snapshot().await;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -201,9 +214,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.replica.install(index, state);
         discard(old);
         #[cfg(madsim)]
-        if restarted {
-            self.apply_again_by_mistake(meta).await?;
-        }
+        ringfence_probes::plant!(AppliedTwiceAfterRestart if restarted => self.apply_again(meta).await?);
         Ok(())
     }
 
@@ -224,7 +235,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         #[cfg(madsim)]
-        self.purge_first_by_mistake().await?;
+        ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_BUILT);
+        #[cfg(madsim)]
+        ringfence_probes::plant!(PurgeBeforeSnapshot => self.purge_first().await?);
         // The writing thread also frees all that only this copy of the state still holds.
         let (snapshots, meta, state) =
             (self.disk.snapshots.clone(), self.meta.clone(), std::mem::take(&mut self.state));

@@ -40,8 +40,7 @@ impl Tickets {
     pub fn answer(&self, placements: &[Placement], replies: &[Result<Reply, Refusal>]) {
         for Placement { ticket, requests } in placements {
             #[cfg(madsim)]
-            let requests =
-                &if ringfence_probes::plant!(ReplyOfAnotherRequest) { 0..requests.len() } else { requests.clone() };
+            ringfence_probes::plant!(ReplyOfAnotherRequest => let requests = &(0..requests.len()));
             let answer = self.0.lock().remove(ticket);
             if let Some((answer, own)) = answer.zip(replies.get(requests.clone())) {
                 let _ = answer.send(own.to_vec());

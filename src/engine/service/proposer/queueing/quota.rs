@@ -89,9 +89,13 @@ pub struct Admitted {
 impl Admitted {
     /// Merges the refusals into the replies of the admitted requests.
     pub fn replies(&self, mut replies: Replies) -> Replies {
-        let refused = self.refused.iter();
+        let refused = &self.refused;
         #[cfg(madsim)]
-        let refused = in_some_order(refused.collect(), &replies);
+        if refused.len() > 1 && !replies.is_empty() {
+            ringfence_probes::hit(ringfence_probes::marks::SEVERAL_REFUSED);
+        }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(RefusalsMisplaced => let refused = &Vec::from_iter(refused.iter().rev().cloned()));
         for (place, refusal) in refused {
             replies.insert((*place).min(replies.len()), Err(refusal.clone()));
         }
@@ -108,16 +112,6 @@ impl Admitted {
             });
         }
     }
-}
-
-/// Planted mistake: merges the refusals into the replies in reverse order.
-#[cfg(madsim)]
-fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
-    if refused.len() > 1 && !replies.is_empty() {
-        ringfence_probes::hit(ringfence_probes::marks::SEVERAL_REFUSED);
-    }
-    ringfence_probes::plant!(RefusalsMisplaced => refused.reverse());
-    refused
 }
 
 impl Quota {

@@ -1,9 +1,8 @@
-//! A bug that the simulation plants in links on purpose. Only the simulation compiles this file.
-//! The function has no effect unless its bug is enabled.
+//! The longer planted mistakes of links. [`ringfence_probes::Bug`] describes each.
 
 use ringfence_probes::plant;
 
-/// Delivers the answer of a cancelled call to the oldest call that still waits.
+/// For `ReplyToAnotherCall`. The oldest call that still waits gets the answer.
 pub(super) fn answered_call<'a>(id: u64, waiting: impl Iterator<Item = &'a u64> + Clone) -> u64 {
     let is_cancelled = || waiting.clone().all(|other| *other != id);
     plant!(ReplyToAnotherCall if is_cancelled() => return waiting.min().copied().unwrap_or(id));

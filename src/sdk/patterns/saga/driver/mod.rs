@@ -4,6 +4,8 @@
 //! requests. `attempts` calls the steps. `waits` handles the steps that wait.
 
 mod attempts;
+#[cfg(madsim)]
+mod mistakes;
 mod requests;
 mod run;
 mod waits;

@@ -36,9 +36,7 @@ impl Driver<'_> {
         let record = Record { trace, started_ms: request.modified_wall_ms, ..Record::default() };
         let record = self.up_to_call(self.after(record, Event::Input(input)));
         #[cfg(madsim)]
-        ringfence_probes::plant!(EffectBeforeRecord if record.calling => {
-            super::attempts::attempt(self.engine, &record.attempt(&keys.name, id, self.share.token()), &record).await
-        });
+        ringfence_probes::plant!(EffectBeforeRecord if record.calling => self.call_unrecorded(&record).await);
         let txn = consuming(self.guarded(), &request).then(Op::txn(record.store(create, keys, id)));
         let answer = self.write(txn, &record).await?;
         if let Some(OpResult::Txn(created)) = answer.results.last() {
