@@ -8,6 +8,7 @@ mod crates;
 mod cycles;
 mod imports;
 mod measure;
+mod plants;
 mod rooms;
 mod tree;
 
@@ -111,6 +112,11 @@ fn the_simulation_runs_the_engine_that_ships() {
     });
     let switches: Vec<String> = switches.collect();
     assert!(switches.len() <= SWITCHES_MAX, "Replace only sockets, files and threads in the simulation: {switches:#?}");
+}
+
+#[test]
+fn a_plant_is_one_line() {
+    none_of(plants::violations(&sources()), "A plant is one line, and changes no type; move the rest to mistakes.rs.");
 }
 
 #[test]
