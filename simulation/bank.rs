@@ -2,9 +2,9 @@
 //! which we planted in our own code and can switch on. If the checkers missed a planted bug, they
 //! would miss a real bug of that kind too.
 //!
-//! [`EXPECTED`] describes each mistake, and names the checkers that should find it and the fault
-//! profile to use. [`run_bank`] enables the mistakes one at a time, and counts how many seeds it
-//! must run until a checker reports a violation. It repeats this search with several ranges of
+//! [`Bug`] describes each mistake. [`EXPECTED`] names the checkers that should find it and the
+//! fault profile to use. [`run_bank`] enables the mistakes one at a time, and counts how many seeds
+//! it must run until a checker reports a violation. It repeats this search with several ranges of
 //! seeds, since a single search could succeed by luck.
 
 use std::{collections::BTreeMap, fmt};
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct Expected {
     pub bug: Bug,
-    /// A one-sentence description.
+    /// See [`Bug::description`].
     pub what: &'static str,
     /// The checkers that may be the first to find the mistake.
     pub checkers: &'static [&'static str],
@@ -55,10 +55,10 @@ impl Expected {
 
 /// Generates the table of expected results, from one line for each mistake.
 macro_rules! expected {
-    ($($bug:ident, $profile:ident $(($pattern:ident))?, $quick:literal, [$($checker:literal),*], $what:literal;)*) => {
+    ($($bug:ident, $profile:ident $(($pattern:ident))?, $quick:literal, [$($checker:literal),*];)*) => {
         &[$(Expected {
             bug: Bug::$bug,
-            what: $what,
+            what: Bug::$bug.description(),
             checkers: &[$($checker),*],
             profile: Profile::$profile $((Pattern::$pattern))?,
             quick: $quick,
@@ -68,140 +68,140 @@ macro_rules! expected {
 
 /// All mistakes.
 pub const EXPECTED: &[Expected] = expected! {
-    LastCallTakesClaim, Default, true, ["one_owner"], "The last call to arrive takes a claim over, and withdraws another call's grant.";
-    HoldValidTooLong, Default, true, ["one_owner"], "A holder is told that its lease lasts a fifth longer than its TTL.";
-    HoldJudgedOnLaggingState, Network, true, ["holds"], "A follower judges a holder's claim before it has applied the renewal.";
-    LostHolderQueuesAgain, Default, true, ["holds"], "A holder whose claim is lost gets a new one, and isn't told.";
-    VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced.";
-    AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced.";
-    SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"], "A sync's error is ignored.";
-    LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"], "A node that believes that it leads answers linearizable reads without asking a quorum.";
-    LeaseNotCarriedOver, Default, true, ["leases", "progress"], "A new leader starts sessions' deadlines from an older clock.";
-    ExpiryByFollowersClock, Default, true, ["replicas"], "Each replica expires sessions by its own clock.";
-    RenewalFromReceipt, Network, true, ["one_owner", "leases"], "The client counts a lease from when the renewal's answer arrived.";
-    TokenResetBySnapshot, Default, true, ["tokens", "replicas"], "A snapshot forgets the counter that tokens come from.";
-    QueueMissingInSnapshot, Default, true, ["replicas", "one_owner", "queue_order"], "A snapshot forgets the queues.";
-    RetriesMissingInSnapshot, Storm, false, ["replicas", "one_effect"], "A snapshot forgets remembered replies.";
-    NoRetryTable, Network, true, ["one_effect", "linearizable_keys"], "Replies aren't remembered at all.";
-    WatchResumesLate, Network, true, ["watches"], "A watch resumes one revision too late.";
-    WatchResumesEarly, Network, true, ["watches"], "A watch resumes one revision too early.";
-    UncommittedEvent, Default, true, ["watches"], "An event is delivered before its entry is committed.";
-    ProgressAhead, Default, true, ["watches"], "Progress is reported ahead of events that are still to be sent.";
-    AppliedTwiceAfterRestart, Storm, true, ["replicas"], "The last entry of a snapshot is applied once more after a restart.";
-    SnapshotInTwoSteps, Default, false, ["revision_order", "linearizable_keys", "reads"], "A snapshot is installed in two steps, and readers see the middle.";
-    PurgeBeforeSnapshot, Storm, true, ["durability", "raft", "progress"], "The log is purged before the snapshot that covers it is durable.";
-    VoterSwappedInOneStep, Members, true, ["raft", "durability", "replicas"], "A voter is swapped for another without a joint configuration.";
-    HashMapOrder, Default, true, ["replicas"], "The result of applying an entry depends on the order of a hash map.";
-    ReleaseFreesSuccessor, Default, true, ["one_owner", "queue_order"], "An expired owner's late release frees its successor.";
-    CancelledWaiterStays, Default, true, ["queue_order", "progress"], "A waiter that gave up stays in the queue.";
-    ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"], "A forwarded write is applied twice.";
-    StaleBehindMinRevision, Default, true, ["revision_order", "reads"], "A stale read ignores the smallest revision that the client asked for.";
-    SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"], "A semaphore admits one more than it has permits.";
-    ReaderOvertakesWriter, Default, true, ["queue_order"], "A reader overtakes a writer that waits.";
-    ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"], "On a link, the reply to a cancelled call goes to another call.";
-    RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"], "After a link breaks, the client treats its sent calls as unsent, and repeats them.";
-    LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"], "When a member announces that it is closing, the client repeats its open calls at once.";
-    FrameReadTwice, Moments, false, ["watches", "one_effect"], "A link reads a message twice if only a part of the next one has arrived.";
-    LevelRaisedTooEarly, Storm, false, ["levels"], "The leader raises the feature level although a member hasn't reported its own.";
-    LevelNotAsked, Default, false, ["levels"], "A member checks a write against its own feature level instead of the cluster's.";
-    AnewKeepsCreation, Default, false, ["transactions"], "A key that one command deletes and creates again keeps its creation revision.";
-    FirstKeyCompared, Default, false, ["transactions"], "A comparison over a range looks at the first key alone.";
-    DeletedClaimHasNoHeir, Default, false, ["queue_order", "progress"], "When a transaction deletes a claim, the next waiter gets no grant.";
-    PermitsGrantNobody, Default, false, ["queue_order"], "Raising a semaphore's permits grants nothing to its waiters.";
-    PermitsMissingInSnapshot, Default, false, ["replicas", "progress"], "A snapshot forgets the permits that were set.";
-    RulesNotLookedAtAgain, Default, false, ["terms"], "The state doesn't check the access rules again when it applies a write.";
-    WriteOvertakesPredecessor, Default, false, ["terms"], "A write doesn't wait for the previous write of its connection.";
-    FormerConnectionWrites, Default, false, ["terms"], "A session's former connection still writes.";
-    NamesResetBySnapshot, Default, false, ["replicas", "numbered_names"], "A snapshot forgets the counter for sequential names.";
-    ForcedReleaseUnseen, Default, true, ["progress"], "The client doesn't see that its lock was released by force.";
-    ChangeSentTwice, Default, false, ["watches"], "Watchers are sent changes twice, which our own client hides.";
-    BackupOfTheStale, Default, false, ["revision_order", "linearizable_keys"], "A member takes a backup from its local state without catching up.";
-    DeletionsForAll, Default, false, ["watches"], "A watch that excludes deletions receives them.";
-    PageBeginsWithLast, Default, false, ["looks"], "A page of locks begins with the last one of the page before.";
-    PathListedTwice, Default, false, ["transactions"], "A path is listed once for each key below it.";
-    BlankFounds, LostDisk, true, ["durability", "raft", "replicas", "progress"], "A founder whose disk is empty founds the cluster without asking the others.";
-    BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member with an empty disk votes and acknowledges entries before it has caught up.";
-    ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member with an empty disk votes again after a snapshot that is older than its loss.";
-    ShareBeforeGrant, Fleet(Shards), false, ["shards"], "A process works on a share before the cluster has granted its lock.";
-    RunWithoutGuard, Fleet(Sagas), false, ["sagas"], "A worker records a run's progress without proving that it still owns the share.";
-    EffectBeforeRecord, Fleet(Sagas), false, ["sagas"], "A worker executes a run's first step before it has recorded the run.";
-    RefusedNotUndone, Fleet(Sagas), false, ["sagas"], "A worker undoes the steps before a refused one, but not the refused step itself.";
-    PlaceApart, Fleet(Streams), false, ["streams"], "A consumer writes its reactions and its new position in two transactions.";
-    ViewHalfNew, Fleet(Views), false, ["views"], "A view shows a new snapshot before it is complete.";
-    OneVoteOpens, Fleet(Breaker), false, ["breaker"], "One process's failures open the breaker of the whole fleet.";
-    PartLeavesTokens, Fleet(Rate), false, ["rate"], "A process keeps the tokens of a part of the rate that it has released.";
-    ZkReplyOutOfTurn, ZooKeeper, false, ["zk_replies", "zk_reads"], "A server answers a read while earlier writes still wait.";
-    ZkGroupReversed, ZooKeeper, false, ["zk_writes"], "A server proposes a group of writes in reverse order.";
-    ZkWriteOvertakesRead, ZooKeeper, false, ["zk_reads"], "A write overtakes a waiting read of the same node.";
-    ZkOwnZxid, ZooKeeper, false, ["zk_zxids"], "A reply carries its own revision, even after a newer one.";
-    ZkReplyBeforeEvent, ZooKeeper, false, ["zk_watches"], "A server sends a write's reply before its events.";
-    ZkWatchStays, ZooKeeper, false, ["zk_watches"], "A one-shot watch stays after it has fired.";
-    ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"], "A server restores watches without comparing zxids.";
-    ZkLocalSequence, ZooKeeper, false, ["zk_lock"], "Each connection numbers its sequential nodes itself.";
-    PredecessorMissed, Calm, false, ["one_owner", "linearizable_locks"], "A search for a claim's predecessor considers only the waiters.";
-    PutProclaimsUnseen, Calm, false, ["told_in_time"], "A put that changes a leader's value wakes no observer.";
-    FirstAnswerForgotten, Default, false, ["one_effect"], "A retried write is denied, although its first attempt took effect.";
-    NestedSessionUnchecked, Calm, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
-    RefusalsMisplaced, Moments, false, ["one_effect"], "A full state gives several refusals of one entry to the wrong requests.";
-    OnceMarkNotKept, Fleet(Once), false, ["once"], "The record of a finished run is deleted with its caller's session.";
-    SnapshotDropsEvents, Moments, false, ["watches"], "A snapshot drops the events that a watch hasn't delivered yet.";
-    SnapshotWakesNobody, Moments, false, ["told_in_time"], "A snapshot that contains a grant doesn't wake the waiter.";
-    PartsKeptAfterBreak, Moments, false, ["watches"], "The client keeps the first parts of a revision when their stream breaks.";
-    PartCountsAsWhole, Moments, false, ["watches"], "A member that stops between two parts tells the client to resume after their revision.";
-    LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when it has waited for a leader in vain.";
-    ClockSetBack, Moments, false, ["stamps", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
-    ReadJoinsRound, Moments, false, ["majorities", "revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
-    LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
-    OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
-    OldestVersionMissing, Moments, false, ["reads", "revision_order"], "After a snapshot, a read at the oldest revision returns the next revision's data.";
-    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "When two sessions are renewed exactly at their deadline, the second one survives.";
-    ExpiryWakesNobody, Calm, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
-    RestoreKeepsWaiters, Calm, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
-    RestoreWithoutJump, Calm, false, ["restores"], "A restore continues with the backup's revision.";
-    RestoreKeepsDeadlines, Calm, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
-    LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last refusal of a plain put, although an earlier attempt may be done.";
-    LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
-    SnapshotProvesMembership, Mishaps, false, ["raft"], "A member that has lost its log takes part, because it has a snapshot.";
-    InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
-    CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has contacted it.";
-    HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
-    LateHeartbeatDropped, Calm, false, ["progress"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
-    LeaderNeverGivesWay, Calm, false, ["progress"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
-    SnapshotIsNoProgress, Calm, false, ["progress"], "A leader gives way although the snapshot of a member that it needs advances.";
-    CandidateSkipsLargePing, Calm, true, ["scenario"], "A member stands for election without testing whether its large messages pass.";
-    ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
-    EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";
-    RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";
-    RedisEndNotCompared, Redis, true, ["redis_linearizable"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
-    RedisTokenKept, Redis, false, ["redis_tokens"], "A `SET` with another value keeps the key's creation revision, which is its token.";
-    RedisStaleRead, Redis, false, ["redis_linearizable"], "A member answers a Redis command that changes nothing without catching up.";
-    SetInTwoEntries, Sets, false, ["sets"], "A member proposes the claims of a set in two log entries.";
-    SetTokensUnchecked, Sets, true, ["sets"], "A member keeps a set whose tokens aren't consecutive.";
-    GrantAfterUnknownRequeue, Sets, false, ["sets", "one_owner", "linearizable_locks"], "A member reports a grant after a requeue with an unknown outcome.";
-    ReadersVoteNotCompared, Calm, true, ["scenario"], "A leader takes a follower's request as a confirmation, whatever its vote.";
-    ReadersVoteKept, Calm, true, ["scenario"], "The vote in a follower's request also confirms later reads.";
-    AnyFollowerConfirms, Calm, true, ["scenario"], "One follower's request confirms its read, also among five voters.";
-    OldAnswerConfirms, Calm, true, ["majorities", "revision_order", "linearizable_keys"], "An answer from before a leader's pause confirms a read after it.";
-    OnlyHashesCompared, Calm, false, ["progress"], "A member whose log differs only in entries without effect isn't quarantined.";
-    FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"], "A founder asks for votes before it takes part.";
-    MinorityFollowerStaysReady, Calm, false, ["agreement"], "The follower of a leader without a majority stays ready.";
-    MutedFollowerStaysReady, Calm, false, ["agreement", "progress"], "A follower that can't call its leader stays ready.";
-    StalledSnapshotAwaited, Calm, false, ["progress"], "A leader waits for a snapshot whose transfer stands still.";
-    StartBeforeRelease, Calm, false, ["progress"], "The simulation starts a server before its old tasks have released sled's file.";
-    FailingDiskNotExcused, Calm, false, ["progress"], "The simulation expects a server to keep running on a disk that fails.";
-    NoDriftAllowance, Default, true, ["trust"], "The client allows nothing for the drift of clocks.";
-    PauseCounted, Storm, true, ["leader_clock"], "The leader's clock counts a pause of its process.";
-    OpeningNotRenewed, Default, true, ["deadlines"], "A resent opening of a session is acknowledged without renewing it.";
-    GrantedAttemptDismissed, Default, true, ["one_owner"], "A higher attempt's withdrawal dismisses a lower attempt of a granted claim.";
-    OwnWriteMissed, Default, true, ["revision_order"], "A follower's stale read misses a write that the follower has acknowledged.";
-    FollowerCommitsUnsynced, Default, true, ["majorities"], "A follower commits an announced entry before its own sync.";
-    LeaderAnnouncesUnsynced, Default, true, ["majorities"], "A leader announces an entry before its own sync.";
-    ReadMissesAnnounced, Default, true, ["majorities", "revision_order", "linearizable_keys"], "A read index covers only what the leader has seen commit.";
-    TwoOfFiveCommit, Default, true, ["majorities"], "A leader sends notices among five voters.";
-    EarlierTermCommitted, Default, false, ["majorities"], "A follower commits an entry of an earlier term, because the leader has it too.";
-    ReplyOfAnotherRequest, Default, false, ["durability", "one_effect", "linearizable_keys"], "A follower takes its replies from the start of an entry.";
-    StallCounted, Disk, true, ["stalls"], "The leader's clock runs on while its commits stall.";
-    RequestsNotMerged, Disk, true, ["lag"], "A follower passes each waiting request to raft on its own.";
+    LastCallTakesClaim, Default, true, ["one_owner"];
+    HoldValidTooLong, Default, true, ["one_owner"];
+    HoldJudgedOnLaggingState, Network, true, ["holds"];
+    LostHolderQueuesAgain, Default, true, ["holds"];
+    VoteBeforeSync, Storm, true, ["raft", "durability"];
+    AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"];
+    SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"];
+    LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"];
+    LeaseNotCarriedOver, Default, true, ["leases", "progress"];
+    ExpiryByFollowersClock, Default, true, ["replicas"];
+    RenewalFromReceipt, Network, true, ["one_owner", "leases"];
+    TokenResetBySnapshot, Default, true, ["tokens", "replicas"];
+    QueueMissingInSnapshot, Default, true, ["replicas", "one_owner", "queue_order"];
+    RetriesMissingInSnapshot, Storm, false, ["replicas", "one_effect"];
+    NoRetryTable, Network, true, ["one_effect", "linearizable_keys"];
+    WatchResumesLate, Network, true, ["watches"];
+    WatchResumesEarly, Network, true, ["watches"];
+    UncommittedEvent, Default, true, ["watches"];
+    ProgressAhead, Default, true, ["watches"];
+    AppliedTwiceAfterRestart, Storm, true, ["replicas"];
+    SnapshotInTwoSteps, Default, false, ["revision_order", "linearizable_keys", "reads"];
+    PurgeBeforeSnapshot, Storm, true, ["durability", "raft", "progress"];
+    VoterSwappedInOneStep, Members, true, ["raft", "durability", "replicas"];
+    HashMapOrder, Default, true, ["replicas"];
+    ReleaseFreesSuccessor, Default, true, ["one_owner", "queue_order"];
+    CancelledWaiterStays, Default, true, ["queue_order", "progress"];
+    ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"];
+    StaleBehindMinRevision, Default, true, ["revision_order", "reads"];
+    SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"];
+    ReaderOvertakesWriter, Default, true, ["queue_order", "one_owner"];
+    ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"];
+    RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"];
+    LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"];
+    FrameReadTwice, Moments, false, ["watches", "one_effect"];
+    LevelRaisedTooEarly, Storm, false, ["levels"];
+    LevelNotAsked, Default, false, ["levels"];
+    AnewKeepsCreation, Default, false, ["transactions"];
+    FirstKeyCompared, Default, false, ["transactions"];
+    DeletedClaimHasNoHeir, Default, false, ["queue_order", "progress"];
+    PermitsGrantNobody, Default, false, ["queue_order"];
+    PermitsMissingInSnapshot, Default, false, ["replicas", "progress"];
+    RulesNotLookedAtAgain, Default, false, ["terms"];
+    WriteOvertakesPredecessor, Default, false, ["terms"];
+    FormerConnectionWrites, Default, false, ["terms"];
+    NamesResetBySnapshot, Default, false, ["replicas", "numbered_names"];
+    ForcedReleaseUnseen, Default, true, ["progress"];
+    ChangeSentTwice, Default, false, ["watches"];
+    BackupOfTheStale, Default, false, ["revision_order", "linearizable_keys"];
+    DeletionsForAll, Default, false, ["watches"];
+    PageBeginsWithLast, Default, false, ["looks"];
+    PathListedTwice, Default, false, ["transactions"];
+    BlankFounds, LostDisk, true, ["durability", "raft", "replicas", "progress"];
+    BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"];
+    ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"];
+    ShareBeforeGrant, Fleet(Shards), false, ["shards"];
+    RunWithoutGuard, Fleet(Sagas), false, ["sagas"];
+    EffectBeforeRecord, Fleet(Sagas), false, ["sagas"];
+    RefusedNotUndone, Fleet(Sagas), false, ["sagas"];
+    PlaceApart, Fleet(Streams), false, ["streams"];
+    ViewHalfNew, Fleet(Views), false, ["views"];
+    OneVoteOpens, Fleet(Breaker), false, ["breaker"];
+    PartLeavesTokens, Fleet(Rate), false, ["rate"];
+    ZkReplyOutOfTurn, ZooKeeper, false, ["zk_replies", "zk_reads"];
+    ZkGroupReversed, ZooKeeper, false, ["zk_writes"];
+    ZkWriteOvertakesRead, ZooKeeper, false, ["zk_reads"];
+    ZkOwnZxid, ZooKeeper, false, ["zk_zxids"];
+    ZkReplyBeforeEvent, ZooKeeper, false, ["zk_watches"];
+    ZkWatchStays, ZooKeeper, false, ["zk_watches"];
+    ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"];
+    ZkLocalSequence, ZooKeeper, false, ["zk_lock"];
+    PredecessorMissed, Calm, false, ["one_owner", "linearizable_locks"];
+    PutProclaimsUnseen, Calm, false, ["told_in_time"];
+    FirstAnswerForgotten, Default, false, ["one_effect"];
+    NestedSessionUnchecked, Calm, false, ["terms"];
+    RefusalsMisplaced, Moments, false, ["one_effect"];
+    OnceMarkNotKept, Fleet(Once), false, ["once"];
+    SnapshotDropsEvents, Moments, false, ["watches"];
+    SnapshotWakesNobody, Moments, false, ["told_in_time"];
+    PartsKeptAfterBreak, Moments, false, ["watches"];
+    PartCountsAsWhole, Moments, false, ["watches"];
+    LostAnswerForgotten, Moments, false, ["one_effect"];
+    ClockSetBack, Moments, false, ["stamps", "leases"];
+    ReadJoinsRound, Moments, false, ["majorities", "revision_order", "linearizable_keys"];
+    LateClaimStays, Moments, false, ["queue_order"];
+    OldestRevisionRefused, Moments, false, ["reads"];
+    OldestVersionMissing, Moments, false, ["reads", "revision_order"];
+    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"];
+    ExpiryWakesNobody, Calm, false, ["told_in_time"];
+    RestoreKeepsWaiters, Calm, false, ["restores"];
+    RestoreWithoutJump, Calm, false, ["restores"];
+    RestoreKeepsDeadlines, Calm, false, ["restores"];
+    LastRefusalCounts, Moments, false, ["certainty"];
+    LostSessionCounts, Moments, false, ["certainty", "one_effect"];
+    SnapshotProvesMembership, Mishaps, false, ["raft"];
+    InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"];
+    CalledFounderFounds, Calm, true, ["scenario"];
+    HashesNotCompared, Lies, false, ["agreement"];
+    LateHeartbeatDropped, Calm, false, ["progress"];
+    LeaderNeverGivesWay, Calm, false, ["progress"];
+    SnapshotIsNoProgress, Calm, false, ["progress"];
+    CandidateSkipsLargePing, Calm, true, ["scenario"];
+    ReplacedDiskVotes, Calm, true, ["scenario"];
+    EachRestoreFounds, Calm, true, ["scenario"];
+    RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"];
+    RedisEndNotCompared, Redis, true, ["redis_linearizable"];
+    RedisTokenKept, Redis, false, ["redis_tokens"];
+    RedisStaleRead, Redis, false, ["redis_linearizable"];
+    SetInTwoEntries, Sets, false, ["sets"];
+    SetTokensUnchecked, Sets, true, ["sets"];
+    GrantAfterUnknownRequeue, Sets, false, ["sets", "one_owner", "linearizable_locks"];
+    ReadersVoteNotCompared, Calm, true, ["scenario"];
+    ReadersVoteKept, Calm, true, ["scenario"];
+    AnyFollowerConfirms, Calm, true, ["scenario"];
+    OldAnswerConfirms, Calm, true, ["majorities", "revision_order", "linearizable_keys"];
+    OnlyHashesCompared, Calm, false, ["progress"];
+    FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"];
+    MinorityFollowerStaysReady, Calm, false, ["agreement"];
+    MutedFollowerStaysReady, Calm, false, ["agreement", "progress"];
+    StalledSnapshotAwaited, Calm, false, ["progress"];
+    StartBeforeRelease, Calm, false, ["progress"];
+    FailingDiskNotExcused, Calm, false, ["progress"];
+    NoDriftAllowance, Default, true, ["trust"];
+    PauseCounted, Storm, true, ["leader_clock"];
+    OpeningNotRenewed, Default, true, ["deadlines"];
+    GrantedAttemptDismissed, Default, true, ["one_owner"];
+    OwnWriteMissed, Default, true, ["revision_order"];
+    FollowerCommitsUnsynced, Default, true, ["majorities"];
+    LeaderAnnouncesUnsynced, Default, true, ["majorities"];
+    ReadMissesAnnounced, Default, true, ["majorities", "revision_order", "linearizable_keys"];
+    TwoOfFiveCommit, Default, true, ["majorities"];
+    EarlierTermCommitted, Default, false, ["majorities"];
+    ReplyOfAnotherRequest, Default, false, ["durability", "one_effect", "linearizable_keys"];
+    StallCounted, Disk, true, ["stalls"];
+    RequestsNotMerged, Disk, true, ["lag"];
 };
 
 /// Returns the expected result for a mistake.
@@ -299,7 +299,8 @@ impl fmt::Display for Row {
         let seed = self.searches.iter().flatten().map(|found| found.seed).next();
         let seed = seed.map_or_else(String::new, |seed| seed.to_string());
         let of = self.searches.len();
-        write!(f, "{:<28}  {checker:<16}  {median:>9}  {times:>3} of {of:<3}  {seed:>9}", self.bug.name())
+        write!(f, "{:<28}  {checker:<16}  {median:>9}  {times:>3} of {of:<3}  {seed:>9}", self.bug.name())?;
+        if self.found() { Ok(()) } else { write!(f, "\n  {}", self.bug.description()) }
     }
 }
 
@@ -436,6 +437,7 @@ mod tests {
         let bank = run_bank(&effort, |_, seed| (seed == 1).then(|| "keys".to_owned()), |_| {});
         assert!(!bank.all_found() && bank.rows.iter().all(|row| row.median().is_none()));
         assert!(bank.to_string().contains("not found"), "{bank}");
+        assert!(bank.to_string().contains("\n  A vote is answered before it is synced.\n"), "{bank}");
         let bank = run_bank(&effort, |_, _| Some("keys".to_owned()), |_| {});
         assert!(bank.all_found(), "{bank}");
     }

@@ -1,14 +1,16 @@
 //! Switches for planted bugs, which test the simulation itself. Each planted bug is one small
 //! change to our sources, of a kind that real systems have shipped.
+//!
+//! The comment on each bug is its only description, which `scripts/simulate --list` prints.
 
 use std::cell::Cell;
 
-/// Generates the enum, its list and its names.
+/// Generates the enum, its list, its names and its descriptions.
 macro_rules! bank {
-    ($($(#[$doc:meta])* $bug:ident = $name:literal,)*) => {
+    ($($(#[doc = $doc:literal])+ $bug:ident = $name:literal,)*) => {
         /// A planted bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Bug { $($(#[$doc])* $bug,)* }
+        pub enum Bug { $($(#[doc = $doc])+ $bug,)* }
 
         impl Bug {
             /// All planted bugs.
@@ -19,6 +21,12 @@ macro_rules! bank {
             pub fn name(self) -> &'static str {
                 match self { $(Bug::$bug => $name,)* }
             }
+
+            /// Returns the bug's comment, on one line.
+            #[must_use]
+            pub const fn description(self) -> &'static str {
+                match self { $(Bug::$bug => concat!($($doc),+).trim_ascii_start(),)* }
+            }
         }
     };
 }
@@ -27,7 +35,7 @@ bank! {
     /// A claim stores only one attempt. The last call to arrive takes the claim over, and withdraws
     /// it when that call is abandoned.
     LastCallTakesClaim = "last-call-takes-claim",
-    /// `valid_ms` exceeds the session's TTL.
+    /// A holder is told that its lease lasts a fifth longer than its TTL.
     HoldValidTooLong = "hold-valid-too-long",
     /// A follower judges a holder's claim before it has applied the renewal.
     HoldJudgedOnLaggingState = "hold-judged-on-lagging-state",
