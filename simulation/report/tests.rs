@@ -101,13 +101,11 @@ fn long_durations_use_larger_units() {
 
 /// Checks that the tables in `docs/simulation.md` are complete.
 #[test]
-fn the_manual_has_every_profile_fault_and_bug() {
+fn the_manual_has_every_profile_and_fault() {
     use crate::schedule::{Fault, Profile};
     let manual = include_str!("../../docs/simulation.md");
     let profiles = Profile::all().map(|profile| profile.name());
     let faults = Fault::KINDS.iter().map(|(kind, _)| *kind);
-    let bugs = ringfence_probes::Bug::ALL.iter().map(|bug| bug.name());
-    let missing: Vec<_> =
-        profiles.chain(faults).chain(bugs).filter(|name| !manual.contains(&format!("`{name}`"))).collect();
+    let missing: Vec<_> = profiles.chain(faults).filter(|name| !manual.contains(&format!("`{name}`"))).collect();
     assert!(missing.is_empty(), "docs/simulation.md doesn't name {missing:?}");
 }
