@@ -306,6 +306,7 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         sync_time: Duration::from_micros(schedule.sync_us),
         round_trip: Duration::from_millis(schedule.round_trip_ms),
         kbit_per_s: schedule.kbit_per_s,
+        limits: schedule.limits.clone(),
         preferred: schedule.preferred,
         real_disks,
         zookeeper: schedule.profile == Profile::ZooKeeper,

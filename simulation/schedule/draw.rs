@@ -56,6 +56,7 @@ impl Schedule {
             sync_us: 500,
             round_trip_ms: 0,
             kbit_per_s: 0,
+            limits: Default::default(),
             preferred: 0,
             faults: Vec::new(),
         }

@@ -5,6 +5,7 @@
 //! - [`draw`]: generates a schedule from a seed, with the random generator in `chance`.
 //! - `small`: draws the small seeds, which have a few kinds of dense faults.
 //! - `intensity`: draws the parameters of a single fault.
+//! - [`limits`]: draws small sizes for buffers, messages, batches, pages and history.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
@@ -31,6 +32,7 @@ mod injection;
 mod intensity;
 #[cfg(madsim)]
 pub mod lasting;
+pub mod limits;
 pub mod links;
 mod mishaps;
 mod moments;
@@ -110,6 +112,8 @@ pub struct Schedule {
     pub round_trip_ms: u64,
     /// The bandwidth of each link between servers; 0 if it is unlimited.
     pub kbit_per_s: u64,
+    /// The size limits that are lower than in production.
+    pub limits: limits::Limits,
     /// The server with a higher `leader_priority`; 0 if there is none.
     pub preferred: u64,
     /// The faults, in order of their numbers.

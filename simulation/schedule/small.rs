@@ -28,12 +28,13 @@ impl Schedule {
     /// With `seconds`, the seed is a long one.
     #[must_use]
     pub fn of_seed(seed: u64, profile: Option<Profile>, seconds: Option<u32>) -> Self {
-        match (profile.unwrap_or(Profile::of_seed(seed)), seconds) {
+        let schedule = match (profile.unwrap_or(Profile::of_seed(seed)), seconds) {
             (profile, Some(seconds)) => Self::draw(seed, profile, seconds),
             (profile, None) if seed.is_multiple_of(LONG_EVERY) => Self::draw(seed, profile, SECONDS),
             (profile @ Profile::Fleet(_), None) => Self::draw(seed, profile, FLEET_SECONDS),
             (profile, None) => Self::draw_small(seed, profile),
-        }
+        };
+        schedule.with_limits()
     }
 
     /// Returns true if the faults are followed by lasting ones, and by the slow checks of progress.

@@ -89,9 +89,14 @@ impl hooks::World for WorldHooks {
         world.inner().net.confirmations.get(&id).copied().unwrap_or_default()
     }
 
-    fn part_bytes(&self) -> Option<usize> {
+    fn limit(&self, name: &'static str) -> Option<usize> {
         let world = self.world()?;
-        (world.plan().moments && world.plan().allows(Technique::SmallParts)).then_some(PART_BYTES)
+        let plan = world.plan();
+        match name {
+            "watch-part-bytes" if !plan.allows(Technique::SmallParts) => None,
+            "watch-part-bytes" if plan.moments => Some(PART_BYTES),
+            _ => plan.limits.get(name).copied(),
+        }
     }
 
     fn snapshot_gap(&self) -> Duration {

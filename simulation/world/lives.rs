@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     history::{self, Condition, Failure, Level},
-    schedule::Kept,
+    schedule::{Kept, limits::HISTORY_BYTES},
 };
 
 impl World {
@@ -318,6 +318,7 @@ impl World {
         settings.node.snapshot_bytes = plan.snapshot_bytes;
         settings.node.keep_entries = plan.keep_entries;
         settings.node.leader_priority = u32::from(plan.preferred == id);
+        settings.history_bytes = plan.limits.get(HISTORY_BYTES).map_or(settings.history_bytes, |bytes| *bytes as u64);
         settings.node.level = server.level;
         settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
         settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(3);

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use ringfence_core::levels::LEVEL_NEWEST;
 
-use crate::techniques::Technique;
+use crate::{schedule::limits::Limits, techniques::Technique};
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -32,6 +32,8 @@ pub struct Plan {
     pub round_trip: Duration,
     /// The bandwidth of each link between servers; 0 if it is unlimited.
     pub kbit_per_s: u64,
+    /// The size limits that are lower than in production.
+    pub limits: Limits,
     /// The server with a higher `leader_priority`; 0 if there is none.
     pub preferred: u64,
     /// If set, the logs are in real sled databases in this directory, instead of on simulated
@@ -75,6 +77,7 @@ impl Default for Plan {
             sync_time: Duration::from_millis(1),
             round_trip: Duration::ZERO,
             kbit_per_s: 0,
+            limits: Limits::new(),
             preferred: 0,
             real_disks: None,
             zookeeper: false,

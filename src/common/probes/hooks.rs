@@ -127,9 +127,8 @@ pub trait World {
     fn applies(&self);
     /// Returns the delay with which the current server learns that a read is confirmed.
     fn confirm_time(&self) -> Duration;
-    /// Returns the size of the parts into which watches split a large revision, if the simulation
-    /// overrides the default.
-    fn part_bytes(&self) -> Option<usize>;
+    /// Returns the value that this world has drawn for a size limit, if any.
+    fn limit(&self, name: &'static str) -> Option<usize>;
     /// Returns how long a watch pauses between two parts of a large revision.
     fn part_gap(&self) -> Duration;
     /// Returns how long each of a snapshot's first chunks takes.
@@ -184,10 +183,10 @@ pub fn happened(happening: Happening) {
     ask(|world| world.happened(happening));
 }
 
-/// See [`World::part_bytes`].
+/// See [`World::limit`].
 #[must_use]
-pub fn part_bytes() -> Option<usize> {
-    ask(|world| world.part_bytes())
+pub fn limit(name: &'static str) -> Option<usize> {
+    ask(|world| world.limit(name))
 }
 
 /// See [`World::state_bytes_max`].

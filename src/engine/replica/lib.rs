@@ -3,15 +3,17 @@
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
 //! see each entry once, in order. The crate also has the helpers that both raft and the service
-//! need: the server's [stop signal](Stopping), [`spawn()`] and [`blocking()`].
+//! need: the server's [stop signal](Stopping), [`spawn()`], [`blocking()`] and [`tunable()`].
 
 mod blocking;
 mod replica;
 mod spawn;
+mod tunable;
 mod waits;
 
 pub use blocking::blocking;
 pub use replica::{Observer, Replica};
 pub use ringfence_stopping::Stopping;
 pub use spawn::spawn;
+pub use tunable::tunable;
 pub use waits::Waits;

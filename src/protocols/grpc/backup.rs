@@ -12,7 +12,7 @@ use futures::{Stream, StreamExt, future, stream};
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{State, query::Stats};
 use ringfence_proto::v1::{ClusterBackupResponse, ResponseHeader};
-use ringfence_replica::Stopping;
+use ringfence_replica::{Stopping, tunable};
 use ringfence_service::proposer::wall_ms;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -121,7 +121,7 @@ async fn write(
 async fn send_file(sender: &mpsc::Sender<ClusterBackupResponse>, grown: Vec<u8>, records: u64) -> Result<(), Status> {
     let mut grown = Bytes::from(grown);
     while !grown.is_empty() {
-        let chunk = grown.split_to(grown.len().min(CHUNK_BYTES_MAX));
+        let chunk = grown.split_to(grown.len().min(tunable("backup-chunk-bytes", CHUNK_BYTES_MAX)));
         send(sender, ClusterBackupResponse { chunk, records, ..ClusterBackupResponse::default() }).await?;
     }
     Ok(())

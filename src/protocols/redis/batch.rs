@@ -4,6 +4,7 @@ use ringfence_core::{
     State,
     query::{Stats, StatsAnswer},
 };
+use ringfence_replica::tunable;
 use ringfence_service::authorization::Need;
 
 use crate::{
@@ -59,7 +60,7 @@ impl Batch {
             self.seen.clock |= seen.clock;
         }
         self.outcomes.push(outcome);
-        !is_last && self.bytes < BATCH_BYTES_MAX
+        !is_last && self.bytes < tunable("redis-batch-bytes", BATCH_BYTES_MAX)
     }
 
     fn admits(&self, Run { outcome, seen, changes, must_wait }: &Run) -> bool {

@@ -9,6 +9,7 @@ use std::{collections::VecDeque, sync::Arc, task::Poll};
 use futures::{Stream, StreamExt as _, stream};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::Mutex;
+use ringfence_replica::tunable;
 
 use crate::{
     network::convert::last_of,
@@ -40,7 +41,7 @@ impl Merger {
                 let mut ends = vec![last_of(&merged)];
                 let mut bytes = bytes_of(&merged);
                 while bytes < BYTES_MAX
-                    && ends.len() < REQUESTS_MAX
+                    && ends.len() < tunable("merged-requests", REQUESTS_MAX)
                     && let Poll::Ready(Some(next)) = requests.poll_next_unpin(context)
                 {
                     if !continues(&merged, &next) {

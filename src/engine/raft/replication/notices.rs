@@ -25,6 +25,7 @@ use openraft::{
 use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use ringfence_proto::peer as pb;
+use ringfence_replica::tunable;
 
 use crate::{
     leadership::{eligibility::Eligibility, table::Table},
@@ -111,7 +112,7 @@ impl Leader {
 }
 
 fn has_room_for_notice(in_flight: &InFlight) -> bool {
-    in_flight.bytes() <= BYTES_AHEAD_MAX
+    in_flight.bytes() <= tunable("notice-bytes-ahead", BYTES_AHEAD_MAX)
 }
 
 /// Whether these two members are voters and a majority, outside a joint configuration.

@@ -11,7 +11,7 @@ use ringfence_core::{
     Revision,
     spill::{Spill, SpillLimits, SpilledBatch},
 };
-use ringfence_replica::{Replica, Stopping, blocking};
+use ringfence_replica::{Replica, Stopping, blocking, tunable};
 use tokio::time::sleep;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -89,8 +89,12 @@ impl Spills {
     /// Writes to disk the versions that were replaced at or before revision `upto`, if there are
     /// any. Blocks.
     fn spill(&mut self, replica: &Replica, upto: Revision) -> io::Result<Option<SpilledBatch>> {
-        let limits =
-            SpillLimits { upto, revisions_max: REVISIONS_MAX, bytes_max: BYTES_MAX, value_bytes_min: VALUE_BYTES_MIN };
+        let limits = SpillLimits {
+            upto,
+            revisions_max: REVISIONS_MAX,
+            bytes_max: tunable("spill-bytes", BYTES_MAX),
+            value_bytes_min: VALUE_BYTES_MIN,
+        };
         // Drop the clone of the state before waiting for the disk. While the clone exists, every
         // write must copy the map nodes that the state shares with the clone.
         let replaced = replica.state().1.replaced(&limits);
@@ -132,7 +136,7 @@ pub async fn run(
         spills = back;
         match spilled {
             Ok(Some(mut spilled)) => {
-                while replica.spill(&mut spilled, VERSIONS_PER_STEP) {
+                while replica.spill(&mut spilled, tunable("spill-versions", VERSIONS_PER_STEP)) {
                     tokio::task::yield_now().await;
                 }
             }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ringfence_core::{Caller, Command, Request, query::Excess};
+use ringfence_replica::tunable;
 
 use super::{dispatch::submit, group::Origin, inner::Inner};
 
@@ -14,7 +15,10 @@ const REVISIONS_PER_STEP: usize = 512;
 /// Compacts step by step, until the history is within its size limit. Returns early on a failure;
 /// the next call picks up the remaining work.
 pub(super) async fn shorten(inner: &Arc<Inner>) {
-    let excess = Excess { bytes_max: inner.history_bytes_max, revisions_max: REVISIONS_PER_STEP };
+    let excess = Excess {
+        bytes_max: inner.history_bytes_max,
+        revisions_max: tunable("compaction-revisions", REVISIONS_PER_STEP),
+    };
     while let Ok(Some(revision)) = inner.replica.read(&excess) {
         // Queue the compaction like any other write, so that it can share a log entry with other
         // writes.

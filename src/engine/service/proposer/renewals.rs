@@ -12,6 +12,7 @@ use ringfence_core::{
     Caller, Command, Refusal, Reply, Request, SessionId, limits,
     query::{Stats, StatsAnswer},
 };
+use ringfence_replica::tunable;
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
     time::{Instant, sleep, timeout},
@@ -157,14 +158,14 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
     let rules = pending.iter().map(|pending| pending.rules).min().unwrap_or_default();
     let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
     let requests = ids
-        .chunks(IDS_PER_REQUEST_MAX)
+        .chunks(tunable("renewal-ids", IDS_PER_REQUEST_MAX))
         .map(|ids| Request { by: by.clone(), ..Command::RenewSessions { ids: ids.to_vec() }.into() })
         .collect();
     // A caller whose sessions aren't all in `ttls` gets `failure`.
     let (mut ttls, mut failure) = (HashMap::with_capacity(ids.len()), Err(WriteError::Unknown));
     match submit(inner, requests, Origin::ANONYMOUS, Vec::new(), None).await {
         Ok(replies) => {
-            for (ids, reply) in ids.chunks(IDS_PER_REQUEST_MAX).zip(replies) {
+            for (ids, reply) in ids.chunks(tunable("renewal-ids", IDS_PER_REQUEST_MAX)).zip(replies) {
                 match reply {
                     Ok(Reply::SessionsRenewed(renewed)) => ttls.extend(ids.iter().copied().zip(renewed)),
                     Err(changed @ Refusal::RulesChanged { .. }) if failure.is_err() => failure = Ok(Err(changed)),

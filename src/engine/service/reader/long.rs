@@ -12,7 +12,7 @@ use ringfence_core::{
     Refusal, Span,
     query::{IsSpilled, LargerThan, Range, Select},
 };
-use ringfence_replica::{Replica, blocking};
+use ringfence_replica::{Replica, blocking, tunable};
 use tokio::sync::Semaphore;
 
 use super::errors::ReadError;
@@ -107,7 +107,7 @@ impl LongReads {
             // A read at a past revision also visits the history, so the number of live keys doesn't
             // limit its cost.
             _ if range.revision != 0 => Ok(true),
-            select => replica.read(&LargerThan { select: select.clone(), keys: KEYS_MANY }),
+            select => replica.read(&LargerThan { select: select.clone(), keys: tunable("long-read-keys", KEYS_MANY) }),
         }
     }
 
@@ -153,7 +153,7 @@ impl LongReads {
     /// Which budget an answer needs, and how much of it. Small answers need none.
     fn part(&self, size: Size) -> Option<(&Budget, usize)> {
         Some(match size {
-            Size::Bytes(bytes) if bytes < LARGE_BYTES => return None,
+            Size::Bytes(bytes) if bytes < tunable("large-answer-bytes", LARGE_BYTES) => return None,
             Size::Bytes(bytes) if bytes <= PAGE_BYTES => (&self.pages, bytes),
             Size::Bytes(bytes) => (&self.lists, bytes),
             Size::ByPages => (&self.by_pages, 1),

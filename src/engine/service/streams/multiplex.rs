@@ -7,6 +7,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use ringfence_core::{KeyVersion, Revision};
+use ringfence_replica::tunable;
 
 use super::starved::Starved;
 use crate::{
@@ -182,7 +183,7 @@ impl<W: Wording, T> Turns<W, T> {
     pub async fn take(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let update = self.next().await;
         self.idle_turns = if update.is_some() { 0 } else { self.idle_turns + 1 };
-        if self.idle_turns == IDLE_TURNS_MAX {
+        if self.idle_turns == tunable("watch-idle-turns", IDLE_TURNS_MAX) {
             self.idle_turns = 0;
             tokio::task::yield_now().await;
         }

@@ -9,7 +9,7 @@ use ringfence_core::{
     limits::RANGE_ENTRIES_MAX,
     query::{Filter, Page, Query, Range, RangeAnswer, Select, Stats},
 };
-use ringfence_replica::Replica;
+use ringfence_replica::{Replica, tunable};
 use tokio::time::Instant;
 
 use crate::{
@@ -67,7 +67,7 @@ impl Large for Beginning {
 /// Returns the query for the first page of this range.
 fn page(range: Range) -> Page {
     let limit = range.limit.min(RANGE_ENTRIES_MAX);
-    Page { range: Range { limit, whole: false, ..range }, bytes_max: PAGE_BYTES }
+    Page { range: Range { limit, whole: false, ..range }, bytes_max: tunable("page-bytes", PAGE_BYTES) }
 }
 
 /// The pages of a list. All show the same revision.

@@ -8,6 +8,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use ringfence_core::{Change, Event, Revision};
+use ringfence_replica::tunable;
 
 use super::Watching;
 
@@ -112,7 +113,7 @@ impl Backlog {
     /// Counts the whole revisions that certainly fit into one message.
     fn fitting<W: Wording>(&self, watching: &Watching, delivery: Delivery) -> usize {
         let one_max = if delivery == Delivery::InParts { part_bytes::<W>() } else { TOGETHER_BYTES };
-        let mut capacity = TOGETHER_BYTES;
+        let mut capacity = tunable("watch-together-bytes", TOGETHER_BYTES);
         let fits = |change: &&Arc<Change>| {
             let bytes = watching.select(change).map(|event| event_bytes(event, watching.wants_prev())).sum();
             let left = capacity.checked_sub(bytes).filter(|_| bytes <= one_max);
@@ -137,11 +138,7 @@ impl Backlog {
 }
 
 fn part_bytes<W: Wording>() -> usize {
-    #[cfg(madsim)]
-    if let Some(bytes) = ringfence_probes::hooks::part_bytes() {
-        return bytes;
-    }
-    W::PART_BYTES
+    tunable("watch-part-bytes", W::PART_BYTES)
 }
 
 /// Encodes a whole revision, with as many previous versions as fit.

@@ -17,7 +17,7 @@ use ringfence_core::{
     Change, KeyVersion, Refusal, Revision, Span, State, limits,
     query::{ChangeOf, Page, Range, Revisions, RevisionsAnswer, Select, Stats},
 };
-use ringfence_replica::Replica;
+use ringfence_replica::{Replica, tunable};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::feed::{Filter, change_bytes};
@@ -119,7 +119,7 @@ impl CatchUp {
     /// Answers for a watch that has missed nothing, or can't go on, if a few lookups show that.
     pub fn glance(&self, span: &Span, from: Revision) -> Option<Found> {
         let (_, state) = self.replica.state();
-        match state.read(&Revisions { span, from, visits_max: GLANCE_VISITS }) {
+        match state.read(&Revisions { span, from, visits_max: tunable("watch-glance-visits", GLANCE_VISITS) }) {
             Ok(RevisionsAnswer { revisions, upto }) => {
                 (revisions.is_empty() && upto == newest(&state)).then_some(Found::History { changes: Vec::new(), upto })
             }
@@ -188,8 +188,9 @@ impl CatchUp {
     fn revisions(&self, state: &State, span: &Span, from: Revision) -> Result<RevisionsAnswer, Refusal> {
         let is_searched = self.searches.try_lock().is_some_and(|searches| searches.covers(span, from));
         // Without visits, the query only checks `from`.
-        let own = state.read(&Revisions { span, from, visits_max: if is_searched { 0 } else { OWN_VISITS } })?;
-        if own.upto == newest(state) || own.revisions.len() >= OWN_FINDS_MIN {
+        let visits_max = if is_searched { 0 } else { tunable("watch-own-visits", OWN_VISITS) };
+        let own = state.read(&Revisions { span, from, visits_max })?;
+        if own.upto == newest(state) || own.revisions.len() >= tunable("watch-own-finds", OWN_FINDS_MIN) {
             return Ok(own);
         }
         self.searches.lock().revisions(state, span, from)
@@ -213,7 +214,7 @@ impl Searches {
 
     fn revisions(&mut self, state: &State, span: &Span, from: Revision) -> Result<RevisionsAnswer, Refusal> {
         let stats = state.read(&Stats)?;
-        if self.bytes > SEARCHES_BYTES_MAX {
+        if self.bytes > tunable("watch-searches-bytes", SEARCHES_BYTES_MAX) {
             (self.by_span, self.bytes) = (HashMap::new(), 0);
         }
         let is_usable = |search: &Search| search.from <= from && search.found.upto >= stats.compacted;
@@ -236,8 +237,9 @@ impl Searches {
         // Another thread may have searched a newer state than this one.
         let all = &search.found.revisions;
         let own = &all[all.partition_point(|at| *at < from)..all.partition_point(|at| *at <= stats.revision)];
-        let upto = own.get(STEP_REVISIONS).map_or(stats.revision, |next| next - 1);
-        let revisions = own.iter().take(STEP_REVISIONS).copied().collect();
+        let step = tunable("watch-step-revisions", STEP_REVISIONS);
+        let upto = own.get(step).map_or(stats.revision, |next| next - 1);
+        let revisions = own.iter().take(step).copied().collect();
         self.by_span.insert(span.clone(), search);
         Ok(RevisionsAnswer { revisions, upto })
     }

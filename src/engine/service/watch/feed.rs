@@ -5,6 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use parking_lot::Mutex;
 use ringfence_core::{Change, Event, EventKind, Revision, Span};
 use ringfence_metrics::{WATCHES, WATCHES_BEHIND};
+use ringfence_replica::tunable;
 
 use super::mailbox::Mailbox;
 
@@ -129,7 +130,7 @@ impl Feed {
             // No earlier change concerns this watch, so move the cursor forward to this change.
             position.next = change.revision;
         }
-        if position.bytes + bytes > WATCH_BUFFER_BYTES_MAX {
+        if position.bytes + bytes > tunable("watch-buffer-bytes", WATCH_BUFFER_BYTES_MAX) {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::WATCHED_THROUGH_SNAPSHOT);
             position.fall_back();

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use ringfence_core::{Change, ClaimView, EventKind, Outcome, Reply, Revision, State, query::Stats};
 #[cfg(madsim)]
 use ringfence_probes::plant;
-use ringfence_replica::{Observer, Replica};
+use ringfence_replica::{Observer, Replica, tunable};
 
 use super::{
     catch_up::CatchUp,
@@ -82,7 +82,7 @@ impl Feeds {
                 feed.push(own, bytes);
             }
         });
-        if self.buffered > SWEEP_BYTES {
+        if self.buffered > tunable("watch-sweep-bytes", SWEEP_BYTES) {
             self.sweep(change.revision);
         }
     }
@@ -106,7 +106,7 @@ impl Hub {
             feeds: Mutex::new(Feeds { published: replica.revision(), ..Feeds::default() }),
             replica: replica.clone(),
             catch_up: Arc::new(CatchUp::new(replica.clone())),
-            budget: Budget::new(BUDGET_BYTES),
+            budget: Budget::new(tunable("watch-budget-bytes", BUDGET_BYTES)),
             claims: Signals::default(),
             queues: Signals::default(),
             queue_orders: Signals::default(),

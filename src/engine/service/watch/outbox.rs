@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use ringfence_replica::tunable;
 
 use crate::limits::budget::{Abort, Budget, Recipient, Share};
 
@@ -51,7 +52,7 @@ impl Outbox {
     /// Counts a message of this size, if that needs no waiting.
     pub(super) fn try_fill(&self, bytes: usize, reserved: Option<Share>) -> bool {
         self.empty();
-        if bytes <= SMALL_BYTES {
+        if bytes <= tunable("watch-small-bytes", SMALL_BYTES) {
             return true;
         }
         let share = reserved.filter(|share| share.covers(bytes));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ringfence_core::{Change, Event, KeyVersion, Revision, query::Stats};
 #[cfg(madsim)]
 use ringfence_probes::plant;
+use ringfence_replica::tunable;
 
 use super::{
     Begin, Hub, Mailbox, Outbox,
@@ -147,7 +148,9 @@ impl Watching {
     /// Takes the next step, or returns the bytes to reserve for it. While the budget is used up, a
     /// watch goes on in small messages if it can.
     pub(crate) async fn try_step(&mut self, outbox: &Outbox, mut reserved: Option<Share>) -> Result<Step, usize> {
-        let mut bytes_max = if reserved.is_some() { SMALL_BYTES } else { MESSAGE_BYTES };
+        let small_bytes = tunable("watch-small-bytes", SMALL_BYTES);
+        let mut bytes_max =
+            if reserved.is_some() { small_bytes } else { tunable("watch-message-bytes", MESSAGE_BYTES) };
         loop {
             let found = match self.look(bytes_max) {
                 Some(found) => found,
@@ -157,7 +160,7 @@ impl Watching {
             if outbox.try_fill(bytes, reserved.take()) {
                 return Ok(self.take(found));
             }
-            if std::mem::replace(&mut bytes_max, SMALL_BYTES) == SMALL_BYTES {
+            if std::mem::replace(&mut bytes_max, small_bytes) == small_bytes {
                 return Err(bytes);
             }
         }

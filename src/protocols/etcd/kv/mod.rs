@@ -14,7 +14,7 @@ use ringfence_core::{
     Command,
     query::{Range, ReadTxn, Sort, WholeRange},
 };
-use ringfence_replica::blocking;
+use ringfence_replica::{blocking, tunable};
 use ringfence_service::{
     Freshness, Service,
     large::Counted,
@@ -95,7 +95,7 @@ impl kv_server::Kv for Frontend {
         }
         // Sorting needs the whole range in memory.
         let response = read(&service, range, freshness).await?;
-        let chunks = responses::chunks(response, CHUNK_BYTES);
+        let chunks = responses::chunks(response, tunable("page-bytes", CHUNK_BYTES));
         Ok(chunks.map(|chunks| {
             let response = |chunk| Ok(pb::RangeStreamResponse { range_response: Some(chunk) });
             stream::iter(chunks).map(response).boxed()

@@ -33,6 +33,7 @@ use ringfence_proto::v1::{
     election_server::Election as _, kv_server::Kv as _, lock_server::Lock as _, pipeline_server,
     pipelined_answer::Answer, pipelined_call::Call,
 };
+use ringfence_replica::tunable;
 use ringfence_service::{Interest, Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -303,7 +304,7 @@ impl Calls {
             self.unanswered.answered(&answer, *ended_at.get_or_insert_with(Instant::now));
             bytes += answer.encoded_len();
             response.answers.push(answer);
-            if bytes >= MESSAGE_BYTES || response.answers.len() >= MESSAGE_ANSWERS {
+            if bytes >= MESSAGE_BYTES || response.answers.len() >= tunable("link-answers", MESSAGE_ANSWERS) {
                 return Ok(true);
             }
         }

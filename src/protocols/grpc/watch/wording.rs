@@ -18,11 +18,7 @@ pub const WHOLE: Delivery = Delivery::Whole(MESSAGE_BYTES_MAX - HEADER_BYTES);
 pub struct GrpcWording;
 
 impl Wording for GrpcWording {
-    #[cfg(not(madsim))]
     const PART_BYTES: usize = 1 << 20;
-    /// The part size is small enough that the simulation's revisions come in parts.
-    #[cfg(madsim)]
-    const PART_BYTES: usize = 300;
     const PREV_BYTES_MAX: usize = 3 << 20;
     const PREV_BYTES_IN_PARTS_MAX: usize = 64 << 20;
 

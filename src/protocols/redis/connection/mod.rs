@@ -23,6 +23,7 @@ use futures::{
     future::{BoxFuture, select},
 };
 use ringfence_core::Revision;
+use ringfence_replica::tunable;
 use ringfence_service::{
     Leaving, Service,
     metrics::{REDIS, REDIS_CONNECTIONS},
@@ -144,7 +145,7 @@ impl<'a> Connection<'a> {
             if self.closes {
                 return Err(Closed);
             }
-            if self.pipeline.has_jobs() || self.socket.output.len() >= OUTPUT_BYTES_MAX {
+            if self.pipeline.has_jobs() || self.socket.output.len() >= tunable("output-bytes", OUTPUT_BYTES_MAX) {
                 self.socket.flush().await?;
             }
             if self.pipeline.has_jobs() {

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
+use ringfence_replica::tunable;
 use tokio::time::Instant;
 
 use crate::{
@@ -43,6 +44,8 @@ impl Pipeline {
     }
 
     pub fn has_room(&self) -> bool {
-        self.single.is_none() && self.waiting.len() < PIPELINE_JOBS_MAX && self.bytes < PIPELINE_BYTES_MAX
+        self.single.is_none()
+            && self.waiting.len() < tunable("redis-pipeline-jobs", PIPELINE_JOBS_MAX)
+            && self.bytes < PIPELINE_BYTES_MAX
     }
 }

@@ -12,6 +12,7 @@ use ringfence_core::{
 };
 #[cfg(madsim)]
 use ringfence_probes::plant;
+use ringfence_replica::tunable;
 use ringfence_service::{ServiceError, metrics::Outcome};
 use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op};
 use tokio::time::sleep;
@@ -119,7 +120,9 @@ impl Connection<'_> {
             // wait for events that never come.
             (_, Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
             (_, Err(code)) => Err(code),
-            (Ok(()), _) if is_allowed && view.cost(request) < NODES_MANY => view.answer(request),
+            (Ok(()), _) if is_allowed && view.cost(request) < tunable("long-read-keys", NODES_MANY as usize) as u64 => {
+                view.answer(request)
+            }
             (Ok(()), _) if is_allowed => {
                 let (request, ids, session) = (request.clone(), self.login.ids.clone(), view.session);
                 let read = move || Waited::Read(revision, View { state: &state, ids: &ids, session }.answer(&request));

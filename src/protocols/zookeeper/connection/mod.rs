@@ -25,6 +25,7 @@ use std::{
 use bytes::Buf as _;
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::Revision;
+use ringfence_replica::tunable;
 use ringfence_service::{
     InOrder, Service, ServiceError,
     metrics::{Outcome, ZOOKEEPER},
@@ -223,7 +224,7 @@ impl<'a> Connection<'a> {
     }
 
     fn is_output_full(&self) -> bool {
-        self.socket.output.len() >= OUTPUT_BYTES_MAX
+        self.socket.output.len() >= tunable("output-bytes", OUTPUT_BYTES_MAX)
     }
 
     /// Reads requests until the socket has no more or the queue is full.

@@ -7,6 +7,7 @@ mod mistakes;
 use std::collections::{BTreeSet, VecDeque};
 
 use ringfence_core::{Command, Reply, Revision};
+use ringfence_replica::tunable;
 use ringfence_service::ServiceError;
 use ringfence_zookeeper_wire::{Create, Malformed, Request, code, op};
 use tokio::time::Instant;
@@ -64,7 +65,7 @@ impl Queue {
     }
 
     pub fn is_full(&self) -> bool {
-        self.slots.len() >= QUEUE_REQUESTS_MAX || self.bytes >= QUEUE_BYTES_MAX
+        self.slots.len() >= tunable("zookeeper-queue-requests", QUEUE_REQUESTS_MAX) || self.bytes >= QUEUE_BYTES_MAX
     }
 
     /// Whether new events must be held back. They must if the next reply may have an older revision
@@ -158,7 +159,12 @@ impl Queue {
             match &slot.stage {
                 Stage::Read(request) if !note_paths(request, &mut read) => break,
                 Stage::Write(Request::CloseSession) if index > 0 => break,
-                Stage::Write(request) if count == GROUP_REQUESTS_MAX || changes_any(request, &read) => break,
+                Stage::Write(request)
+                    if count == tunable("zookeeper-group-requests", GROUP_REQUESTS_MAX)
+                        || changes_any(request, &read) =>
+                {
+                    break;
+                }
                 Stage::Write(_) => count += 1,
                 _ => {}
             }

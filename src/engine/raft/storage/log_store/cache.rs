@@ -3,6 +3,7 @@
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
+use ringfence_replica::tunable;
 use tokio::time::Instant;
 
 use crate::types::{LogEntry, Payload};
@@ -50,7 +51,8 @@ impl Cache {
     pub fn durable(&mut self, index: u64) {
         self.durable = self.durable.max(index.saturating_add(1));
         let (durable, old) = (self.durable, self.old);
-        let may_go = |index, bytes| index < durable && (index < old || bytes > CACHE_BYTES_MAX);
+        let may_go =
+            |index, bytes| index < durable && (index < old || bytes > tunable("log-cache-bytes", CACHE_BYTES_MAX));
         while let Some(entry) = self.entries.pop_front_if(|entry| may_go(entry.log_id.index, self.bytes)) {
             self.bytes -= weight(&entry);
         }

@@ -33,7 +33,7 @@ mod worker;
 use index::Index;
 use queue::Queue;
 use record::missing;
-use ringfence_replica::blocking;
+use ringfence_replica::{blocking, tunable};
 use scan::Scan;
 use worker::{Job, Worker};
 
@@ -277,7 +277,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let mut entries: Vec<LogEntry> = Vec::new();
         loop {
             let next = entries.last().map_or(start, |last| last.log_id.index + 1);
-            let more = self.read(next, end, REPLICATE_BYTES_MAX).await?;
+            let more = self.read(next, end, tunable("replicate-bytes", REPLICATE_BYTES_MAX)).await?;
             if more.is_empty() {
                 return Ok(entries);
             }
@@ -300,7 +300,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if start < self.shared.sendable.load(Ordering::Acquire) && end_stream() {
             return Ok(Vec::new());
         }
-        let entries = self.read(start, end, REPLICATE_BYTES_MAX).await?;
+        let entries = self.read(start, end, tunable("replicate-bytes", REPLICATE_BYTES_MAX)).await?;
         if begins_at(&entries, start) {
             return Ok(entries);
         }
@@ -319,7 +319,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (start, end) = bounds(&range);
         let pages = futures::stream::unfold(Some((self.clone(), start)), move |state| async move {
             let (log, next) = state?;
-            match log.read(next, end, APPLY_BYTES_MAX).await {
+            match log.read(next, end, tunable("apply-bytes", APPLY_BYTES_MAX)).await {
                 // Entries are never purged before they are applied, so a gap here is an error.
                 Ok(entries) if !entries.is_empty() && !begins_at(&entries, next) => {
                     Some((vec![Err(missing(next))], None))

@@ -4,6 +4,7 @@ use std::io;
 
 use prost::Message;
 use ringfence_proto::storage as pb;
+use ringfence_replica::tunable;
 
 use super::{
     record::{self, missing},
@@ -57,7 +58,7 @@ impl Scan {
         let end = engine.bounds()?.map_or(0, |(_, last)| last + 1);
         let mut next = scan.first();
         while next < end {
-            let records = engine.read(next..end, READ_BYTES_MAX)?;
+            let records = engine.read(next..end, tunable("scan-bytes", READ_BYTES_MAX))?;
             if records.is_empty() {
                 return Err(missing(next));
             }

@@ -5,6 +5,7 @@
 //! that certainly wasn't applied goes back to the front of the queue.
 
 use parking_lot::Mutex;
+use ringfence_replica::tunable;
 use tokio::{sync::Notify, time::Instant};
 
 use super::fairness::Turns;
@@ -66,7 +67,9 @@ impl Queue {
 
     /// Takes as many groups as fit into one entry. Takes at least one if the queue isn't empty.
     pub fn gather(&self) -> Vec<Group> {
-        self.waiting.lock().take(Size { requests: ENTRY_REQUESTS_MAX, bytes: ENTRY_BYTES_MAX })
+        self.waiting
+            .lock()
+            .take(Size { requests: tunable("entry-requests", ENTRY_REQUESTS_MAX), bytes: ENTRY_BYTES_MAX })
     }
 
     /// Removes and returns the groups that match. Each user's groups stay in order.
@@ -89,5 +92,5 @@ impl Queue {
 }
 
 fn fills_an_entry(size: Size) -> bool {
-    size.requests >= ENTRY_REQUESTS_MAX || size.bytes >= ENTRY_BYTES_MAX
+    size.requests >= tunable("entry-requests", ENTRY_REQUESTS_MAX) || size.bytes >= ENTRY_BYTES_MAX
 }
