@@ -1,26 +1,72 @@
 //! Describes the differences between two states.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+};
 
 use ringfence_core::{State, snapshot::Record};
 use ringfence_probes::{Bug, bugs};
 
-use crate::{
-    history::{Entry, text},
-    report::words,
-};
+use super::first_states::Replicated;
+use crate::history::text;
 
 /// Maximum number of differences reported.
 const LINES_MAX: usize = 6;
 
-/// Lists the differences between two servers' states, one on each line.
-pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
-    // Disable any planted bug during the comparison. The comparison uses the snapshot code, so a
-    // bug planted in that code would hide its own effect.
-    let made = Bug::ALL.iter().copied().find(|bug| bugs::on(*bug));
+/// Lists the differences between two servers at one index, one on each line.
+pub(super) fn between(one: &Replicated, other: &Replicated) -> Vec<String> {
+    let part = one.state.differing_part(&other.state);
+    let mut lines = Vec::from_iter(part.map(|part| format!("their {part} differ")));
+    // Equal events keep the keys equal, so only a snapshot needs the slow comparison of all versions.
+    if part.is_some() || (one.outcome.is_none() && !have_same_records(&one.state, &other.state)) {
+        lines.extend(of_states((one.server, &one.state), (other.server, &other.state)));
+    }
+    let both = |what: &str, here: &dyn Debug, there: &dyn Debug| {
+        format!("{what}: {here:?} on server {}, {there:?} on server {}", one.server, other.server)
+    };
+    if one.members != other.members {
+        lines.push(both("the members", &one.members, &other.members));
+    }
+    match (&one.outcome, &other.outcome) {
+        (Some(here), Some(there)) if here.replies != there.replies => {
+            lines.push(both("the entry's replies", &here.replies, &there.replies));
+        }
+        (Some(here), Some(there)) if lines.is_empty() && here != there => {
+            lines.push(both("the entry's effects", here, there));
+        }
+        _ => {}
+    }
+    lines
+}
+
+fn have_same_records(one: &State, other: &State) -> bool {
+    without_mistake(|| one.records().map(Result::ok).eq(other.records().map(Result::ok)))
+}
+
+/// Writes a snapshot of the state, and reads it back. So a field that snapshots lose shows without
+/// a restart at the right moment.
+pub(super) fn after_snapshot(own: &Replicated) -> Vec<String> {
+    let mut records = own.state.records().map(|record| record.map(ringfence_codec::record_to));
+    match ringfence_codec::records::restore(|| records.next().transpose()) {
+        Ok(state) => {
+            between(&Replicated { server: own.server, state, members: own.members.clone(), outcome: None }, own)
+        }
+        Err(error) => vec![format!("the snapshot can't be read: {error}")],
+    }
+}
+
+/// The comparisons use the snapshot code, so a mistake that is planted there would hide itself.
+fn without_mistake<T>(work: impl FnOnce() -> T) -> T {
+    let planted = Bug::ALL.iter().copied().find(|bug| bugs::on(*bug));
     bugs::switch(None);
-    let (here, there) = (parts(state), parts(other_state));
-    bugs::switch(made);
+    let result = work();
+    bugs::switch(planted);
+    result
+}
+
+fn of_states((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
+    let (here, there) = without_mistake(|| (parts(state), parts(other_state)));
     let all: BTreeSet<&String> = here.keys().chain(there.keys()).collect();
     let say = |part: &String| {
         let [here, there] = [&here, &there].map(|parts| parts.get(part).map_or("missing", String::as_str));
@@ -33,29 +79,6 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
         lines.push(format!("and {more} more"));
     }
     lines
-}
-
-/// Lists how an entry's effects differ between two servers that reached equal states. The effects
-/// may be in a different order, or may differ in something that the state doesn't store.
-pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entry)) -> Vec<String> {
-    let claims = |claims: &[(String, u64, u64)]| {
-        let claims = claims.iter().map(|(name, _, token)| format!("{name} {token}"));
-        claims.collect::<Vec<_>>().join(", ")
-    };
-    let parts = |entry: &Entry| {
-        [
-            ("changes", entry.changes.iter().map(words::version).collect::<Vec<_>>().join(", ")),
-            ("sessions that expire", format!("{:?}", entry.expired)),
-            ("claims that become owners", claims(&entry.granted)),
-            ("claims that end", claims(&entry.ended)),
-        ]
-    };
-    let pairs = parts(here).into_iter().zip(parts(there)).filter(|(here, there)| here != there);
-    let say =
-        |((part, here), (_, there))| format!("{part}, in order: {here} on server {one}; {there} on server {other}");
-    let lines: Vec<String> = pairs.map(say).collect();
-    let same = "no key, session or lock differs: an entry was applied twice or left out, or was another one";
-    if lines.is_empty() { vec![same.to_owned()] } else { lines }
 }
 
 /// Splits a state into named parts, each with its contents as text.
@@ -73,8 +96,7 @@ fn parts(state: &State) -> BTreeMap<String, String> {
                 add("the feature level".to_owned(), header.level.to_string());
             }
             Record::Version(version) => {
-                let holds = if version.deleted { "deleted".to_owned() } else { text(&version.value) };
-                add(format!("key {} at revision {}", text(&version.key), version.mod_revision), format!("{holds:?}"));
+                add(format!("key {} at revision {}", text(&version.key), version.mod_revision), format!("{version:?}"));
             }
             Record::Session(session) => {
                 let (ttl, deadline) = (session.ttl_ms, session.deadline_ms);

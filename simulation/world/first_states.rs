@@ -1,9 +1,9 @@
 //! For each recent log index, keeps the state of the first replica that reached the index. The
 //! other replicas are compared with that state.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use ringfence_core::{State, query::Memory};
+use ringfence_core::{Outcome, State, query::Memory};
 
 /// Number of entries for which the first replica's state is kept. A replica that is further behind
 /// gets a snapshot, or is compared by hashes alone.
@@ -11,32 +11,40 @@ const STATES_MAX: usize = 1000;
 /// Maximum number of differences to record. Once two states differ, all later ones do too.
 const DIFFERENCES_MAX: u32 = 3;
 
-/// For each recent index, the first server that reached the index, and that server's state. Keeping
-/// many states is cheap, since they share most of their memory.
+/// All that one server has replicated at one index.
+pub(super) struct Replicated {
+    pub(super) server: u64,
+    pub(super) state: State,
+    /// The voters, the learners and their addresses.
+    pub(super) members: Arc<str>,
+    /// The entry's replies and events; `None` after a snapshot.
+    pub(super) outcome: Option<Outcome>,
+}
+
+/// Keeping many states is cheap, since they share most of their memory.
 #[derive(Default)]
 pub(super) struct FirstStates {
-    by_index: BTreeMap<u64, (u64, State)>,
+    by_index: BTreeMap<u64, Arc<Replicated>>,
     pub(super) differences: u32,
 }
 
 impl FirstStates {
     /// The memory that the newest state takes.
     pub(super) fn newest_bytes(&self) -> u64 {
-        let memory = self.by_index.values().next_back().and_then(|(_, state)| state.read(&Memory).ok());
+        let memory = self.by_index.values().next_back().and_then(|first| first.state.read(&Memory).ok());
         memory.unwrap_or_default().total()
     }
 
-    /// Returns the server that first reached this entry, and its state at that point. Returns
-    /// `None` if this server is the first, or if enough differences are recorded already, since
-    /// later differences follow from the first few.
-    pub(super) fn first(&mut self, index: u64, server: u64, state: &State) -> Option<(u64, State)> {
+    /// Returns what the first server had at this index. Returns `None` if `own` is the first, or if
+    /// enough differences are recorded already, since later differences follow from the first few.
+    pub(super) fn first(&mut self, index: u64, own: &Arc<Replicated>) -> Option<Arc<Replicated>> {
         if self.differences >= DIFFERENCES_MAX {
             return None;
         }
         if let Some(first) = self.by_index.get(&index) {
             return Some(first.clone());
         }
-        self.by_index.insert(index, (server, state.clone()));
+        self.by_index.insert(index, own.clone());
         if self.by_index.len() > STATES_MAX {
             self.by_index.pop_first();
         }

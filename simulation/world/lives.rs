@@ -339,9 +339,13 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);
     replica.observe(match is_foreign {
         true => Arc::new(Unrecorded),
-        false => {
-            Arc::new(ReplicaObserver { world: world.clone(), server: id, life, replica: Arc::downgrade(&replica) })
-        }
+        false => Arc::new(ReplicaObserver {
+            world: world.clone(),
+            server: id,
+            life,
+            replica: Arc::downgrade(&replica),
+            members: Default::default(),
+        }),
     });
     let level = settings.node.level;
     let server = match Server::start_with(replica, settings).await {

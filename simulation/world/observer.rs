@@ -1,6 +1,6 @@
 //! Records the entries that replicas apply.
 
-use std::sync::Weak;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use ringfence_core::{
     Grant, KeyVersion, Outcome, Refusal, Reply, SessionId, State,
@@ -14,11 +14,15 @@ use ringfence_probes::{
 };
 use ringfence_replica::{Observer, Replica};
 
-use super::{World, difference};
+use super::{World, difference, first_states::Replicated};
 use crate::history::{Applied, Entry, Mode, Version, text};
 
 /// A session with less time left than this is about to expire.
 const NEAR_END_MS: u64 = 300;
+/// The trial snapshots are at least this many entries apart.
+const SNAPSHOT_GAP_MIN: u64 = 32;
+/// About half as many trial snapshots are taken while the log doubles its length.
+const SNAPSHOTS_PER_DOUBLING: u64 = 8;
 
 /// Records the entries that one replica applies, until its server stops.
 pub(super) struct ReplicaObserver {
@@ -27,6 +31,7 @@ pub(super) struct ReplicaObserver {
     pub(super) life: u32,
     /// A weak reference, since the replica holds its observers.
     pub(super) replica: Weak<Replica>,
+    pub(super) members: Mutex<Arc<str>>,
 }
 
 impl ReplicaObserver {
@@ -38,26 +43,29 @@ impl ReplicaObserver {
         let (hash, revision) = (stats.hash, stats.revision);
         let recorder = self.world.recorder();
         recorder.applied(Applied { server, life, at: recorder.now(), index, hash, revision, installed });
-        let first = self.world.inner().states.first(index, server, state);
-        if let Some((other, first)) = first {
-            let same = first.read(&Stats).unwrap_or_default().hash == hash;
-            // After a snapshot, compare the states even if their hashes are equal. A snapshot
-            // carries the hash from the server that wrote it, so the hashes match even if a bug has
-            // left part of the state out of the snapshot.
-            let mut what = Vec::new();
-            if installed || !same {
-                what = difference::between((server, state), (other, &first));
-            }
-            if let (true, Some(outcome)) = (what.is_empty() && !same, outcome) {
-                let first = recorder.read(|history| history.entries.get(&index).cloned()).unwrap_or_default();
-                what = difference::of_entries((server, &entry(outcome, Effects::default())), (other, &first));
-            }
-            if !same || !what.is_empty() {
-                self.world.inner().states.differences += 1;
-                recorder.difference(index, (server, other), what);
-            }
+        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(changed) = voters::take_members() {
+            *members = changed.into();
         }
+        let own = Replicated { server, state: state.clone(), members: members.clone(), outcome: outcome.cloned() };
+        self.compare(index, &Arc::new(own));
         stats
+    }
+
+    /// Compares this replica with the first one at this index, or now and then with its own snapshot.
+    fn compare(&self, index: u64, own: &Arc<Replicated>) {
+        let first = self.world.inner().states.first(index, own);
+        // A snapshot's cost grows with the state, so the gaps grow too.
+        let is_due = index.is_multiple_of((index / SNAPSHOTS_PER_DOUBLING).next_power_of_two().max(SNAPSHOT_GAP_MIN));
+        let (other, what) = match first {
+            Some(first) => (first.server, difference::between(own, &first)),
+            None if is_due => (own.server, difference::after_snapshot(own)),
+            None => return,
+        };
+        if !what.is_empty() {
+            self.world.inner().states.differences += 1;
+            self.world.recorder().difference(index, (own.server, other), what);
+        }
     }
 }
 
@@ -109,10 +117,12 @@ pub(super) struct Unrecorded;
 
 impl Observer for Unrecorded {
     fn applied(&self, _: u64, _: &Outcome) {
-        drop((effects::take(), voters::take()));
+        drop((effects::take(), voters::take(), voters::take_members()));
     }
 
-    fn installed(&self, _: u64, _: &State) {}
+    fn installed(&self, _: u64, _: &State) {
+        drop(voters::take_members());
+    }
 }
 
 /// Builds a history entry from an outcome, plus `effects`, which holds what the outcome doesn't

@@ -12,7 +12,7 @@ use crate::tree::acl::NodeChange;
 use crate::tree::command::TreeReply;
 
 /// The result of one [`crate::Entry`].
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
     /// One reply for each request, in order.
     pub replies: Vec<Result<Reply, Refusal>>,
@@ -56,7 +56,7 @@ pub struct Grant {
 }
 
 /// Details of a claim that has ended. The state no longer holds these details.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tenure {
     /// The description of the claim's session.
     pub session_owner: Arc<str>,

@@ -53,6 +53,28 @@ impl State {
         self.hash
     }
 
+    /// Names a part in which two replicas differ, including indexes that no snapshot has. Of the
+    /// keys, it compares only the revisions, because each member spills history at its own pace.
+    #[cfg(madsim)]
+    pub fn differing_part(&self, other: &Self) -> Option<&'static str> {
+        let Self { clock_ms, sequential, hash, level, instance, keyspace, sessions, queues, rules, ends, nodes } = self;
+        let parts = [
+            ("clocks", *clock_ms == other.clock_ms),
+            ("sequential numbers", *sequential == other.sequential),
+            ("feature levels", *level == other.level),
+            ("instance ids", *instance == other.instance),
+            ("revisions", keyspace.revision == other.keyspace.revision),
+            ("compacted revisions", keyspace.compacted == other.keyspace.compacted),
+            ("sessions", *sessions == other.sessions),
+            ("queues", *queues == other.queues),
+            ("access rules", *rules == other.rules),
+            ("expiry times", *ends == other.ends),
+            ("nodes", *nodes == other.nodes),
+            ("hashes", *hash == other.hash),
+        ];
+        parts.into_iter().find(|(_, is_equal)| !is_equal).map(|(part, _)| part)
+    }
+
     /// Answers a query.
     ///
     /// # Errors

@@ -77,7 +77,7 @@ pub enum AccessChange {
 }
 
 /// The access control part of the state.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rules {
     /// The revision of the rules: the number of changes so far.
     pub revision: u64,

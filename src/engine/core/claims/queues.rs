@@ -23,7 +23,7 @@ use super::calls::Call;
 use crate::command::{Mode, SessionId, Token};
 
 /// All queues, by name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Queues {
     by_name: OrdMap<Bytes, Arc<Queue>>,
     /// The explicitly set permits, by name. A name stays here even when it has no claims.
@@ -31,7 +31,7 @@ pub(crate) struct Queues {
 }
 
 /// The claims of one name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Queue {
     claims: OrdMap<Token, Arc<QueuedClaim>>,
     /// The number of owners.
@@ -49,7 +49,7 @@ pub(crate) struct Queue {
 
 /// A claim's record in its queue. The claim's value and mod revision are stored with its key, in
 /// the keyspace.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct QueuedClaim {
     pub key: Bytes,
     pub session: SessionId,

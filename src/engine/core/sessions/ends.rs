@@ -13,7 +13,7 @@ use imbl::{OrdMap, OrdSet};
 const END_BYTES: usize = 160;
 
 /// Expiry times, indexed by key and by time.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Ends {
     by_key: OrdMap<Bytes, u64>,
     by_time: OrdSet<(u64, Bytes)>,

@@ -24,7 +24,7 @@ use crate::levels::LEVEL_TREE;
 use crate::refusal::Refusal;
 
 /// All sessions, indexed by id and by deadline.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sessions {
     by_id: OrdMap<SessionId, Arc<Session>>,
     deadlines: OrdSet<(u64, SessionId)>,
@@ -44,7 +44,7 @@ const SESSION_BYTES: usize = 1280;
 pub(crate) const CLOSED_MS: u64 = 0;
 
 /// One session.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Session {
     pub owner: Arc<str>,
     pub ttl_ms: u64,

@@ -30,7 +30,7 @@ const PART_BYTES: usize = 128;
 const REPLY_BYTES: usize = 320;
 
 /// One session's retry table.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Retries {
     /// The highest sequence number used, 0 for none.
     pub highest: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Retries {
 }
 
 /// The reply to a request's first attempt, kept for retries.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct FirstReply {
     /// The command's hash, to detect a different request that reuses the sequence number.
     pub command: u64,

@@ -75,7 +75,7 @@ impl Counted {
 }
 
 /// All records, by key.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Records {
     by_key: OrdMap<Bytes, Arc<Counted>>,
     /// The distinct ACLs, each with the number of records that use it. Records with equal ACLs

@@ -152,6 +152,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     #[cfg(madsim)]
                     note_voters(&membership, responder.is_some());
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    #[cfg(madsim)]
+                    ringfence_probes::voters::note_members(&self.membership);
                     self.replica.apply(index, None)
                 }
             };
@@ -208,6 +210,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let index = meta.last_log_id.map_or(0, |last| last.index);
+        #[cfg(madsim)]
+        ringfence_probes::voters::note_members(&self.membership);
         self.checkpoints.installed(index, state.hash());
         // Keep the old state alive, or the replica would free it here, under its lock.
         let old = self.replica.state();
