@@ -1,11 +1,11 @@
-//! Draws the servers' size limits. A seed's few keys would never fill a buffer, a message or a page
+//! Draws the size limits. A seed's few keys would never fill a buffer, a message or a page
 //! of the real size, so the code behind each limit would never run.
 
 use std::collections::BTreeMap;
 
 use super::{Fault, Schedule, chance::Chance};
 
-/// The limits that differ from production, by the names that `ringfence_replica::tunable` gets.
+/// The limits that differ from production, by the names that the product passes to `tunable`.
 pub type Limits = BTreeMap<&'static str, usize>;
 
 /// The setting `history_bytes`.
@@ -15,6 +15,9 @@ pub const HISTORY_BYTES: &str = "history-bytes";
 const RANGES: &[(&str, u64, u64)] = &[
     ("apply-bytes", 1, 4_000),
     ("backup-chunk-bytes", 500, 8_000),
+    ("client-link-calls", 1, 3),
+    ("client-renewal-ids", 1, 3),
+    ("client-watch-items", 1, 3),
     ("compaction-revisions", 4, 32),
     ("entry-requests", 2, 6),
     (HISTORY_BYTES, 4_000, 64_000),

@@ -56,7 +56,7 @@ impl Client {
             });
         }
         let progress = AtomicBool::new(options.progress.is_some());
-        let (sender, items) = mpsc::channel(ITEMS_WAITING_MAX);
+        let (sender, items) = mpsc::channel(crate::wire::tunable("client-watch-items", ITEMS_WAITING_MAX));
         let (ready, in_place) = oneshot::channel();
         let follower = Follower::new(self.dispatcher().clone(), options, sender, ready);
         let signals = follower.signals.clone();

@@ -323,7 +323,7 @@ impl Renewer {
             .filter(|(id, entry)| self.schedule.is_due(**id, now.instant + renewal_period(entry.lease.ttl) / 4))
             .map(|(id, _)| *id)
             .collect();
-        for ids in due.chunks(SESSIONS_PER_MESSAGE_MAX) {
+        for ids in due.chunks(crate::wire::tunable("client-renewal-ids", SESSIONS_PER_MESSAGE_MAX)) {
             let Ok(permit) = sender.try_reserve() else {
                 tracing::debug!("the stream of renewals is full");
                 return false;

@@ -22,6 +22,7 @@ mod pool;
 mod progress;
 mod requests;
 mod traces;
+mod tunable;
 
 pub(crate) use address::Address;
 pub use credentials::Credentials;
@@ -36,3 +37,4 @@ pub(crate) use pool::Pool;
 pub(crate) use progress::Progress;
 pub(crate) use requests::{MESSAGE_BYTES_MAX, UnaryRequest};
 pub(crate) use traces::Traces;
+pub(crate) use tunable::tunable;

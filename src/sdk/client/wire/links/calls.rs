@@ -340,7 +340,7 @@ impl Stream for Outgoing {
         // This message serves as the ping, whether or not it carries calls.
         queue.asks = false;
         let (mut calls, mut bytes) = (Vec::with_capacity(queue.unsent.len().min(CALLS_PER_MESSAGE)), 0);
-        while calls.len() < CALLS_PER_MESSAGE
+        while calls.len() < crate::wire::tunable("client-link-calls", CALLS_PER_MESSAGE)
             && bytes < MESSAGE_BYTES
             && let Some(call) = queue.next()
         {
