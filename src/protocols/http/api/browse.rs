@@ -155,6 +155,8 @@ async fn events(ask: Ask) -> Answer {
     let (service, Search { offset, limit, .. }) = (ask.service.clone(), search(&ask));
     let wanted =
         LockHistoryRequest { limit: LOSSES_MAX.min(offset + limit + 1) as u32, ..LockHistoryRequest::default() };
+    // This counts the request, so a caller over its rate makes no other member search.
+    let roster = ask.service.browse(move |_| service.roster()).await?;
     let losses = lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?;
-    ask.found(&ask.service.browse(move |_| RecentEvents::of(&losses, &service.roster(), offset, limit)).await?)
+    ask.found(&ask.service.survey(move |_| RecentEvents::of(&losses, &roster, offset, limit)).await?)
 }
