@@ -29,6 +29,8 @@ enum Event {
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let history = facts.history;
     for health in &history.health {
+        let has_twin = history.faults.iter().any(|fault| fault.kind == "twin" && fault.at <= health.at);
+        findings.judged_if("agreement: second cluster", has_twin);
         if let Some(leader) = health.follows_foreign {
             let what = format!("server {} belongs to a second cluster, and follows server {leader}", health.server);
             findings.broken(health.at, what);
@@ -55,6 +57,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let serves = |(point, is_ready): &(Option<Point>, bool)| point.filter(|_| *is_ready);
         for (&other, theirs) in servers.iter().filter(|(other, _)| **other != server) {
             let pair = (server.min(other), server.max(other));
+            findings.judged_if("agreement: after a fork", serves(&servers[&server]).and(serves(theirs)).is_some());
             match serves(&servers[&server]).zip(serves(theirs)) {
                 Some((own, theirs)) if lineage.differ(own, theirs) => _ = differing.entry(pair).or_insert(Some(at)),
                 _ => _ = differing.remove(&pair),

@@ -11,6 +11,7 @@ const NEVER: [&str; 3] = ["quarantined", "differs", "log_reverted"];
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let history = facts.history;
     for health in history.health.iter().filter(|health| !health.is_on_former_disk) {
+        findings.judged("alarms");
         let has_twin = || history.faults.iter().any(|fault| fault.kind == "twin" && fault.at <= health.at);
         for (kind, message) in &health.alarms {
             if NEVER.contains(kind) || (*kind == "other_instance" && !has_twin()) {

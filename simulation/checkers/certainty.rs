@@ -16,9 +16,11 @@ use crate::history::{Action, Ended};
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let all = &facts.history.lost_answers;
     for call in &facts.history.calls {
-        let (Action::Put { session, .. }, Ended::Refused(_)) = (&call.action, &call.ended) else { continue };
+        let Action::Put { session, .. } = &call.action else { continue };
         let later = all.iter().skip(all.partition_point(|lost| lost.at <= call.start));
-        if let Some(lost) = later.take_while(|lost| lost.at <= call.end).find(|lost| lost.session == *session) {
+        let lost = later.take_while(|lost| lost.at <= call.end).find(|lost| lost.session == *session);
+        findings.judged_if("certainty", lost.is_some());
+        if let (Some(lost), Ended::Refused(_)) = (lost, &call.ended) {
             let what = format!("an attempt ended without an answer at {}, so it may be done", time(lost.at));
             findings.broken(call.end, format!("{what}: {}", say(call)));
         }

@@ -34,6 +34,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let (Some(clock_ms), true) = (entry.clock_ms, before.is_none_or(|before| before + 1 == index)) else { return };
         before = Some(index);
         for session in &entry.expired {
+            findings.judged_if("deadlines: never early", sessions.contains_key(session));
             if let Some(Session { deadline_ms, .. }) = sessions.remove(session).filter(|old| old.deadline_ms > clock_ms)
             {
                 let what = format!("session {session} ended at {clock_ms} ms of the state's clock in entry {index}");
@@ -46,7 +47,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         // Raft's own entries, such as a change of members, don't reach the state.
         let is_rafts = clock_before.replace(clock_ms) == Some(clock_ms) && entry.stamp_ms == 0;
-        let late = sessions.iter().find(due).filter(|_| !is_rafts && entry.expired.len() < EXPIRIES_MAX);
+        let must_expire_all = !is_rafts && entry.expired.len() < EXPIRIES_MAX && !sessions.is_empty();
+        findings.judged_if("deadlines: never late", must_expire_all);
+        let late = sessions.iter().find(due).filter(|_| must_expire_all);
         if let Some((session, Session { deadline_ms, .. })) = late {
             let what = format!("session {session} is there after entry {index} at {clock_ms} ms of the state's clock");
             findings.broken(at, format!("{what}, and its deadline was {deadline_ms} ms"));
@@ -74,12 +77,14 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             renewed.entry(*session).or_default().push(at);
         }
         for (id, remaining_ms) in &entry.remaining_ms {
+            findings.judged_if("deadlines: whole TTL", sessions.contains_key(id));
             if let Some(Session { ttl_ms, .. }) = sessions.get(id).filter(|session| session.ttl_ms != *remaining_ms) {
                 findings.broken(at, format!("entry {index} gave session {id} {remaining_ms} ms, not {ttl_ms} ms"));
             }
         }
     }
     for Renewed { session, sent, acknowledged, .. } in &facts.history.renewals {
+        findings.judged("deadlines: renewals");
         let meanwhile = |at: &Time| sent <= at && at <= acknowledged;
         if !renewed.get(session).is_some_and(|times| times.iter().any(meanwhile)) {
             let (from, to) = (time(*sent), time(*acknowledged));

@@ -9,7 +9,7 @@ use crate::history::{Action, Answer, Call, Ended};
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for call in &facts.history.calls {
-        if let Some(missing) = missing(facts, call) {
+        if let Some(missing) = missing(facts, call, findings) {
             findings.broken(call.end, format!("lost: {missing}; {}", say(call)));
         }
     }
@@ -18,7 +18,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 /// If this call's write was acknowledged but is missing from the log, returns a description of the
 /// lost write.
-fn missing(facts: &Facts<'_>, call: &Call) -> Option<String> {
+fn missing(facts: &Facts<'_>, call: &Call, findings: &mut Findings) -> Option<String> {
     let Ended::Ok(answer) = &call.ended else { return None };
     let revision = answer.made()?;
     let writes: Vec<(&str, Option<&str>)> = match (&call.action, answer) {
@@ -30,6 +30,7 @@ fn missing(facts: &Facts<'_>, call: &Call) -> Option<String> {
         let versions = facts.by_key.get(key).map(Vec::as_slice).unwrap_or_default();
         versions.iter().any(|version| version.revision == revision && version.value.as_deref() == value)
     };
+    findings.judged_if("durability: writes", !writes.is_empty());
     let lost = writes.into_iter().find(|(key, value)| !stands(key, *value));
     let say = |(key, value): (&str, Option<&str>)| match value {
         Some(value) => format!("revision {revision} doesn't have {key}={value}"),
@@ -50,6 +51,7 @@ fn last(facts: &Facts<'_>, findings: &mut Findings) {
         read.insert(&seen.key, (&seen.value, seen.mod_revision));
     }
     for key in facts.by_key.keys() {
+        findings.judged("durability: final state");
         let (made, found) = (facts.value_at(key, until), read.remove(key));
         if made != found {
             findings.broken(

@@ -9,6 +9,7 @@ use crate::history::Observed;
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut last: BTreeMap<u64, u64> = BTreeMap::new();
     for observed in &facts.history.observed {
+        findings.judged("elections");
         let before = last.insert(observed.observer, observed.revision).unwrap_or_default();
         if observed.revision < before {
             let what = format!("an observer was told of revision {before}, and then: {}", say(observed));

@@ -31,6 +31,7 @@ fn register(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         let Action::Register { lock, token } = &call.action else { continue };
+        findings.judged("fenced_register: register");
         if let Some((most, before)) = highest.get(lock.as_str()).filter(|(most, _)| most > token) {
             findings.broken(call.end, format!("token {token} after token {most}: {}; {}", say(before), say(call)));
         }
@@ -66,6 +67,7 @@ fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
                 && claim.deleted.is_none_or(|deleted| deleted > revision)
                 && *token < revision
         });
+        findings.judged("fenced_register: transactions");
         if !owned {
             let what = format!(
                 "revision {revision} was written under token {token}, which was no owner's token at that time: {}",

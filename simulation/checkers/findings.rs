@@ -1,4 +1,6 @@
-//! The violations that a checker reports.
+//! The violations that a checker reports, and the number of cases that it judged.
+
+use std::collections::BTreeMap;
 
 use crate::history::Time;
 
@@ -33,11 +35,28 @@ pub(crate) struct Findings {
     checker: &'static str,
     pub broken: Vec<Broken>,
     pub unknown: Vec<String>,
+    pub judged: BTreeMap<&'static str, u64>,
 }
 
 impl Findings {
     pub fn of(checker: &'static str) -> Self {
-        Self { checker, broken: Vec::new(), unknown: Vec::new() }
+        Self { checker, broken: Vec::new(), unknown: Vec::new(), judged: BTreeMap::new() }
+    }
+
+    /// Counts a case that could have failed, so call it after all excuses. [`super::checks`] must
+    /// list the check's name.
+    pub fn judged(&mut self, check: &'static str) {
+        self.judged_many(check, 1);
+    }
+
+    pub fn judged_if(&mut self, check: &'static str, could_fail: bool) {
+        self.judged_many(check, could_fail.into());
+    }
+
+    pub fn judged_many(&mut self, check: &'static str, cases: usize) {
+        if cases > 0 {
+            *self.judged.entry(check).or_default() += cases as u64;
+        }
     }
 
     /// Reports a violation.

@@ -10,6 +10,9 @@ pub(super) fn broken(check: super::Checker, history: &History) -> Vec<Broken> {
     let mut findings = Findings::of("it");
     check(&Facts::of(history), &mut findings);
     assert!(findings.unknown.is_empty(), "{:?}", findings.unknown);
+    for check in findings.judged.keys() {
+        assert!(super::checks::names().any(|name| name == *check), "checks.rs must list {check:?}");
+    }
     findings.broken
 }
 

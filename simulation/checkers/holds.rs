@@ -8,6 +8,7 @@ use crate::history::holds::{News, Standing};
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for &News { client, asked, answered, standing, sent, received } in &facts.history.holds {
+        findings.judged("holds");
         let when = |index: Option<u64>| index.map(|index| facts.shown_at(index));
         let claim = facts.claims.get(&asked);
         let (granted, ended) = claim.map_or((None, None), |claim| (when(claim.granted), when(claim.ended)));

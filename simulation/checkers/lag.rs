@@ -29,12 +29,16 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     let since =
                         of_term.iter().find(|then| then.last > synced).map_or(sample.at, |then| then.at.min(sample.at));
                     let settled = since.saturating_sub(SETTLES);
+                    let is_excused = || {
+                        weather.is_lossy(settled, sample.at)
+                            || was_struck(facts.history, [leader, id], settled, sample.at)
+                    };
+                    findings.judged_if("lag", synced < sample.last && caught_up.contains(&id) && !is_excused());
                     if sample.at - since <= SLACK {
                         caught_up.insert(id);
                     } else if sample.at - since > SLACK + 2 * weather.delay(settled, sample.at)
                         && caught_up.remove(&id)
-                        && !weather.is_lossy(settled, sample.at)
-                        && !was_struck(facts.history, [leader, id], settled, sample.at)
+                        && !is_excused()
                     {
                         let lag = format!("{} entries and {}", sample.last - synced, time(sample.at - since));
                         findings

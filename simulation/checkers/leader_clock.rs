@@ -35,9 +35,16 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let stops = stops.entry(server).or_insert_with(|| joined(allowed_stops(history, server)));
         let wrong = match before.and_then(|before| Some((before, pauses(history, server, before.at, at)?))) {
             _ if clock_ms == 0 => None,
-            Some((before, pauses)) => wrong_rate(history, before, *stamp, &pauses, common(stops, before.at, at))
-                .or_else(|| late(dues.get(&(server, before.clock_ms))?, *stamp).filter(|_| pauses.is_empty())),
-            None => wrong_start(history, highest_ms, *stamp),
+            Some((before, pauses)) => {
+                let stopped = common(stops, before.at, at);
+                let due = dues.get(&(server, before.clock_ms)).filter(|_| pauses.is_empty());
+                findings.judged("leader_clock: never fast");
+                findings.judged_if("leader_clock: never slow", stopped < at - before.at);
+                findings
+                    .judged_if("leader_clock: due entries", due.is_some_and(|(known, _)| at > known + POLL + PULSE));
+                wrong_rate(history, before, *stamp, &pauses, stopped).or_else(|| late(due?, *stamp))
+            }
+            None => wrong_start(history, highest_ms, *stamp, findings),
         };
         if let Some(wrong) = wrong {
             findings.broken(at, format!("server {server} stamped an entry with {clock_ms} ms, {wrong}"));
@@ -77,8 +84,9 @@ fn wrong_rate(history: &History, before: Stamp, now: Stamp, pauses: &[Time], sto
 }
 
 /// A new leader continues from a timestamp in the log, and counts no time before its election.
-fn wrong_start(history: &History, highest_ms: u64, now: Stamp) -> Option<String> {
+fn wrong_start(history: &History, highest_ms: u64, now: Stamp, findings: &mut Findings) -> Option<String> {
     let led = history.leaders.iter().rfind(|led| led.server == now.server && led.from <= now.at)?;
+    findings.judged("leader_clock: new leaders");
     let advanced = at_fastest(now.clock_ms.saturating_sub(highest_ms), history.drift_ppm_max);
     let what = || format!("{} after it began to lead; the clock stood at {highest_ms} ms", time(now.at - led.from));
     (advanced > now.at - led.from + PULSE).then(what)

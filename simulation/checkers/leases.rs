@@ -72,9 +72,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let Some(at) = facts.applied_at(index) else { continue };
         for session in &entry.expired {
-            if let Some(end) =
-                ends.get(session).filter(|end| at < **end && !was_reopened_before_ack(facts, *session, index))
-            {
+            let end = ends.get(session).filter(|_| !was_reopened_before_ack(facts, *session, index));
+            findings.judged_if("leases: never early", end.is_some());
+            if let Some(end) = end.filter(|end| at < **end) {
                 findings.broken(
                     at,
                     format!("session {session} expired at {}, but its lease lasted until {}", time(at), time(*end)),
@@ -84,6 +84,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 // Each entry that is full of expiries can make the others wait for one more round.
                 let rounds = full.iter().filter(|then| (from..at).contains(*then)).count() as Time;
                 let latest = latest(facts, &weather, from, at, *ttl_ms) + rounds * (SLACK + weather.delay(from, at));
+                findings.judged("leases: never late");
                 if at > latest {
                     let what =
                         format!("session {session} expired at {}; {} would have been in time", time(at), time(latest));

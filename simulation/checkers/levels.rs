@@ -16,6 +16,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         let Some(level) = entry.level else { continue };
         let at = facts.shown_at(index);
+        findings.judged("levels: order");
         if level <= before {
             findings.broken(at, format!("entry {index} sets feature level {level} after {before}"));
         }
@@ -23,6 +24,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for (server, understood) in
             voters(history, index).filter_map(|server| Some((server, understood(history, server, at)?)))
         {
+            findings.judged("levels: voters");
             if understood < level {
                 let what = format!(
                     "entry {index} raises the feature level to {level}, and voter {server} understands {understood}"

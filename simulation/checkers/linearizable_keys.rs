@@ -136,9 +136,10 @@ impl<'a> Gathered<'a> {
         let (timed, calls): (Vec<_>, Vec<_>) = self.calls.into_iter().unzip();
         let initial = (NONE, vec![0; self.possible.len()]);
         match search(&Key { possible: self.possible }, &timed, initial, STEPS_MAX) {
-            Order::Legal => {}
+            Order::Legal => findings.judged_many("linearizable_keys", timed.len()),
             Order::TooLong => findings.unknown(format!("{key}: the search found no order within {STEPS_MAX} steps")),
             Order::None { stuck, .. } => {
+                findings.judged("linearizable_keys");
                 let call = calls[stuck];
                 let showed = match (&call.action, &call.ended) {
                     (Action::List { .. }, Ended::Ok(Answer::Read { found, .. })) => {

@@ -195,12 +195,13 @@ fn check_lock(
     let (timed, calls): (Vec<_>, Vec<_>) = ops.into_iter().unzip();
     let model = Lock { goes, permits };
     if is_legal_as_logged(facts, &model, &timed) {
-        return;
+        return findings.judged_many("linearizable_locks", timed.len());
     }
     match search(&model, &timed, State::default(), STEPS_MAX) {
-        Order::Legal => {}
+        Order::Legal => findings.judged_many("linearizable_locks", timed.len()),
         Order::TooLong => findings.unknown(format!("{lock}: the search found no order within {STEPS_MAX} steps")),
         Order::None { stuck, state } => {
+            findings.judged("linearizable_locks");
             let (op, call, owners) = (&timed[stuck].op, calls[stuck], state.owners.keys().collect::<Vec<_>>());
             let what = format!(
                 "{lock}: no order of the calls explains {}; owners could be {owners:?}: {}",

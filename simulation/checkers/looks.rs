@@ -31,6 +31,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if shown.is_empty() {
         return;
     }
+    let reads = shown.values().flatten().count();
     let mut there = LogState::default();
     for (&index, entry) in &facts.history.entries {
         let revision = there.revision_after(entry);
@@ -45,6 +46,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     report(shown.remove(&there.revision), &there, findings);
+    findings.judged_many("looks", reads - shown.values().flatten().count());
 }
 
 fn report(left: Option<Vec<(&Call, Vec<String>)>>, there: &LogState<'_>, findings: &mut Findings) {

@@ -21,6 +21,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let is_majority =
             |group: &Vec<u64>| group.iter().filter(|id| supporters.contains(id)).count() * 2 > group.len();
         let have_agreed = |voters: &Voters| voters.groups.iter().all(is_majority);
+        findings.judged_if("majorities: commits", !all_voters.is_empty() && began.is_none());
+        findings.judged_if("majorities: reads", !all_voters.is_empty() && began.is_some());
         if !all_voters.is_empty() && !all_voters[first..].iter().any(have_agreed) {
             findings.broken(*at, format!("{}, but only servers {supporters:?} can have agreed", what()));
         }

@@ -3,12 +3,14 @@
 //! reject, and strange but correct histories that it must accept.
 //!
 //! To add a checker, write a file with the guarantee as its first sentence and a function `check`,
-//! and add a line to [`CHECKERS`]. [`facts`] and [`weather`] precompute data that several checkers
-//! need. [`search`] looks for a legal order of calls.
+//! and add a line to [`CHECKERS`]. Count the cases that it judges, and list it in [`checks`].
+//! [`facts`] and [`weather`] precompute data that several checkers need. [`search`] looks for a
+//! legal order of calls.
 
 mod agreement;
 mod alarms;
 mod certainty;
+mod checks;
 mod commit_waits;
 mod coordination;
 mod deadlines;
@@ -60,6 +62,9 @@ mod hand;
 #[cfg(test)]
 mod properties;
 
+use std::collections::BTreeMap;
+
+pub use checks::idle;
 use facts::Facts;
 use findings::Findings;
 pub use findings::{Broken, NO_PANIC, SCENARIO};
@@ -78,6 +83,9 @@ pub struct Verdict {
     /// The checkers that couldn't reach a verdict on some part of the history, each with the
     /// reason.
     pub unknown: Vec<(&'static str, String)>,
+    /// The number of cases that each check judged, if it judged any. A check is a checker, or an
+    /// independent part of one, such as `leases: never late`.
+    pub judged: BTreeMap<&'static str, u64>,
 }
 
 type Checker = fn(&Facts<'_>, &mut Findings);
@@ -186,6 +194,7 @@ pub fn check(history: &History) -> Verdict {
         findings.broken.sort_by_key(|broken| broken.at);
         findings.broken.truncate(BROKEN_MAX);
         verdict.broken.append(&mut findings.broken);
+        verdict.judged.append(&mut findings.judged);
         verdict.unknown.extend(findings.unknown.into_iter().map(|why| (*name, why)));
     }
     verdict.broken.sort_by_key(|broken| broken.at);
@@ -194,6 +203,12 @@ pub fn check(history: &History) -> Verdict {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn each_checker_counts_its_cases() {
+        let counted = super::checks::names().filter_map(|check| check.split(':').next());
+        assert_eq!(std::collections::BTreeSet::from_iter(counted), super::names().collect());
+    }
+
     #[test]
     fn the_manual_lists_each_checker() {
         let manual = include_str!("../../docs/simulation.md");

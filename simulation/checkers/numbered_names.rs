@@ -19,6 +19,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (index, version) in &facts.versions {
         let (Some(number), Some(value)) = (number(&version.key), &version.value) else { continue };
         by_value.entry(value).or_default().push(version);
+        findings.judged_if("numbered_names: order", last.is_some());
         if let Some((before, other)) = last.filter(|(before, _)| number <= *before) {
             let (key, revision) = (&version.key, version.revision);
             let what =
@@ -30,6 +31,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for call in &facts.history.calls {
         let Action::PutNext { prefix, value } = &call.action else { continue };
         let made = by_value.get(value.as_str()).map(Vec::as_slice).unwrap_or_default();
+        findings.judged("numbered_names: answers");
         let wrong = match (&call.ended, made) {
             (_, [_, _, ..]) => "done more than once",
             (Ended::Ok(Answer::Named { key, revision }), made) => match made {

@@ -24,6 +24,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut asked: BTreeMap<&str, &str> = BTreeMap::new();
     for call in &facts.history.calls {
         let writes = call.action.puts();
+        findings.judged_if("one_effect: puts", !writes.is_empty());
         if let Some(what) = wrong(call, &writes, &by_value) {
             // Report the time of the last effect, since the answer may come much later.
             let made =
@@ -120,6 +121,7 @@ fn deletions(facts: &Facts<'_>, findings: &mut Findings) {
     }
     for (key, (done, mut unsure)) in asked {
         for version in facts.by_key.get(key).into_iter().flatten().filter(|version| version.value.is_none()) {
+            findings.judged("one_effect: deletions");
             if !done.contains(&version.revision) {
                 if unsure == 0 {
                     let at = facts.made_at(version.revision).unwrap_or(0);

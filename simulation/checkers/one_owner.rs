@@ -71,6 +71,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         for name in touched {
             let Lock { owners, permits, .. } = &locks[name.as_str()];
+            findings.judged_if("one_owner: log", owners.values().any(Option::is_some));
             if !share(owners, permits) {
                 findings.broken(now, format!("{name}: after entry {index} these own it together: {}", list(owners)));
             }
@@ -108,6 +109,7 @@ fn believes(facts: &Facts<'_>, locks: &BTreeMap<&str, Lock>, belief: &Belief, fi
     if facts.history.entries.is_empty() {
         return;
     }
+    findings.judged("one_owner: beliefs");
     let claim = facts.claims.get(token).filter(|claim| claim.name == name);
     let granted =
         claim.and_then(|claim| claim.granted).filter(|index| facts.applied_at(*index).is_none_or(|then| then <= *at));

@@ -15,6 +15,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for failure in facts.history.failures.iter().filter(|failure| !expected(failure)) {
         findings.broken(failure.at, format!("server {} ended by itself: {}", failure.server, failure.why));
     }
+    findings.judged_many("progress", facts.history.liveness.len());
     for tried in facts.history.liveness.iter().filter(|tried| tried.done.is_none()) {
         let (what, from, last) = (&tried.what, time(tried.from), &tried.last);
         findings.broken(

@@ -36,6 +36,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for name in touched {
             let granted = entry.granted.iter().filter(|(granted, ..)| granted == name).map(|(.., token)| *token);
             let set = permits.entry(name).or_default();
+            let is_contended =
+                queues.0.get(name).is_some_and(|queue| queue.values().filter(|(mode, _)| mode.is_some()).count() > 1);
+            findings.judged_if("queue_order: turns", is_contended);
             let wrong = queues.0.get(name).and_then(|queue| wrong(queue, set, &granted.collect()));
             if let Some(wrong) = wrong {
                 findings.broken(facts.shown_at(index), format!("{name}, after entry {index}: {wrong}"));
@@ -96,6 +99,7 @@ fn withdrawn_at_once(facts: &Facts<'_>, findings: &mut Findings) {
         let (Awaited::Grant { lock, session }, true) = (awaited, due < history.calm_until) else { continue };
         let Some((first, last)) = facts.newest_at(*from).zip(facts.newest_at(*until)) else { continue };
         for (token, claim) in facts.claims.range(first + 1..last + 1).filter(|(token, _)| !held.contains(token)) {
+            findings.judged_if("queue_order: withdrawn at once", (claim.name, claim.session) == (lock, *session));
             let stays = claim.ended.is_none_or(|ended| facts.shown_at(ended) > due);
             if stays && (claim.name, claim.session) == (lock, *session) {
                 findings
@@ -134,6 +138,7 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
         let name = claim.name;
         let until = claim.ended.map_or(history.end, |ended| facts.shown_at(ended));
         if released.contains(token) {
+            findings.judged("queue_order: released");
             if claim.ended.is_none() {
                 findings.broken(history.end, format!("{name}: token {token} was released and is still there"));
             }
@@ -145,6 +150,7 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
             // Extend the bound by the time in which the cluster applied no entries.
             let latest = |last: Time| last.saturating_add(WITHDRAWN_AFTER + weather.idle(last, until));
+            findings.judged_if("queue_order: withdrawn", last.is_some());
             if let Some(last) = last.filter(|last| latest(*last) < until) {
                 let what = format!(
                     "{name}: token {token} was still there at {}, and since {} nobody waited for it",

@@ -28,6 +28,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 fn one_leader(leaders: &[Led], findings: &mut Findings) {
     let mut of_term: BTreeMap<u64, &Led> = BTreeMap::new();
     for led in leaders {
+        findings.judged("raft: one leader");
         let first = of_term.entry(led.term).or_insert(led);
         if first.server != led.server {
             findings.broken(
@@ -47,6 +48,7 @@ fn votes_kept(history: &History, findings: &mut Findings) {
         let since = lost_disk(history, log.server, log.at).unwrap_or_default();
         let given =
             history.votes.iter().filter(|voted| voted.server == log.server && (since..=log.at).contains(&voted.at));
+        findings.judged_if("raft: votes", given.clone().next().is_some());
         if let Some(voted) = given.max_by_key(|voted| voted.term).filter(|voted| voted.term > log.vote) {
             let what = format!(
                 "server {} voted for {} at {}, and on its disk its last vote is for {}: after a restart it could vote again",
@@ -80,6 +82,7 @@ fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
         // A quorum of a joint configuration has a majority of each of its groups. So it is enough
         // if the majorities of one old group always overlap those of one new group.
         let meet = before.groups.iter().any(|one| after.groups.iter().any(|other| majorities_meet(one, other)));
+        findings.judged("raft: changes of voters");
         if !meet {
             let what = format!(
                 "entry {} changes the voters from {:?} to {:?}, of which two majorities have nobody in common",
@@ -108,6 +111,7 @@ fn matching(logs: &[Log], findings: &mut Findings) {
             if follows.is_some_and(|before| before > term) {
                 findings.broken(log.at, format!("server {}: terms go back at entry {index}", log.server));
             }
+            findings.judged_if("raft: logs match", known.contains_key(&(index, term)));
             let (content, predecessor) = known.entry((index, term)).or_insert((hash, follows));
             if *content != hash {
                 findings.broken(
@@ -150,6 +154,7 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
             // Skip entry 0. Each founding member writes its own version of that entry, and a
             // committed index of 0 means that nothing is committed.
             for (&index, &entry) in log.entries.iter().filter(|(index, _)| (1..=log.committed).contains(*index)) {
+                findings.judged_if("raft: commits stay", known.contains_key(&index));
                 let (first, since) = *known.entry(index).or_insert((entry, log.at));
                 if first != entry {
                     let what = format!(
@@ -211,9 +216,9 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     // Accept a quorum of the voters that were in effect at that entry, or a quorum of any later set
     // of voters. A leader starts to use a new set before the membership change is committed.
     let by_entry = voters.partition_point(|voters| voters.index <= index).saturating_sub(1);
-    if voters.first().is_some_and(|first| first.index <= index)
-        && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum))
-    {
+    let knows_voters = voters.first().is_some_and(|first| first.index <= index);
+    findings.judged_if("raft: commits on a majority", knows_voters);
+    if knows_voters && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum)) {
         let what = format!(
             "entry {index} counts as committed on server {}, but no quorum has it on disk: {}",
             newest.server,
@@ -229,7 +234,9 @@ fn complete(facts: &Facts<'_>, log: &Log, known: &BTreeMap<u64, (Entry, Time)>, 
     let Some(led) = facts.history.leaders.iter().filter(leads).max_by_key(|led| led.term) else { return };
     let Some((first, _)) = log.entries.first_key_value() else { return };
     for (index, (entry, since)) in known.range(first..) {
-        if *since < led.from && entry.0 < led.term && log.entries.get(index) != Some(entry) {
+        let is_earlier = *since < led.from && entry.0 < led.term;
+        findings.judged_if("raft: leaders have all commits", is_earlier);
+        if is_earlier && log.entries.get(index) != Some(entry) {
             let what = format!(
                 "server {} leads in term {} without entry {index}, which was committed at {}",
                 log.server,

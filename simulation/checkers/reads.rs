@@ -10,6 +10,8 @@ use crate::report::words;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for call in &facts.history.calls {
+        let is_kept = matches!(call.action, Action::ListAt { revision, .. } if call.ended != Ended::Unknown && facts.compacted_by(call.end) <= revision);
+        findings.judged_if("reads: kept revisions", is_kept);
         if let (Action::ListAt { revision, .. }, Ended::Refused(why)) = (&call.action, &call.ended)
             && why == "compacted"
             && facts.compacted_by(call.end) <= *revision
@@ -26,6 +28,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             Action::Backup => state(facts, "", *revision),
             _ => continue,
         };
+        findings.judged("reads: contents");
         if !same(found, &expected) {
             findings.broken(
                 call.end,

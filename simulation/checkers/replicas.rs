@@ -14,6 +14,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         facts.history.differences.iter().map(|told| ((told.index, told.server), told)).collect();
     for applied in &facts.history.applied {
         let Applied { server, life, at, index, hash, revision, installed } = applied;
+        findings.judged_if("replicas: states", states.contains_key(index));
         let first = states.entry(*index).or_insert(applied);
         if (first.hash, first.revision) != (*hash, *revision) {
             let mut what = format!(
@@ -33,6 +34,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(*at, what);
         }
         if let Some(before) = lives.insert((*server, *life), applied) {
+            findings.judged("replicas: order");
             let after = before.index;
             match installed {
                 // Installing a snapshot at the replica's current index is harmless. Only installing
@@ -61,6 +63,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
     for account in &facts.history.accounts {
         let Account { at, server, index, hash, revision } = account;
+        findings.judged_if("replicas: reported hashes", states.contains_key(index));
         if let Some(state) = states.get(index).filter(|state| (state.hash, state.revision) != (*hash, *revision)) {
             let said =
                 format!("server {server} says that after entry {index} it is at revision {revision}, hash {hash:016x}");

@@ -9,6 +9,7 @@ use crate::history::Restore;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for restore in &facts.history.restores {
+        findings.judged("restores");
         if !restore.saved.waiters.is_empty() {
             hit(marks::RESTORED_QUEUE);
         }

@@ -28,6 +28,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let is_ahead = |by: u64, at: Time| {
             attempts.iter().any(|it| it.id.session == id.session && it.id.sequence >= id.sequence + by && it.start < at)
         };
+        findings.judged("retries: one effect");
+        findings.judged_if("retries: first answer", first.contains_key(&write));
         match answer {
             Ok(reply) if reply.succeeded && !made.contains(&reply.revision) => {
                 findings.broken(*end, format!("{write} got revision {}, but was done in {made:?}", reply.revision));

@@ -26,7 +26,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(call.end, format!("it ended before it began: {}", say(call)));
         }
         let Some(revision) = revision(call) else { continue };
+        findings.judged_if("revision_order: linearizable reads", !wrote(call) && min_revision(call).is_none());
         if wrote(call) {
+            findings.judged("revision_order: writes");
             if let Some(other) = made.insert(revision, call) {
                 findings.broken(call.end, format!("one revision for two writes: {}; {}", say(other), say(call)));
             }
@@ -34,6 +36,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 older(call, newest, findings);
             }
         } else if let Some(min) = min_revision(call) {
+            findings.judged_if("revision_order: stale reads", min > 0);
             if revision < min {
                 findings.broken(call.end, format!("behind the smallest revision that was asked for: {}", say(call)));
             }
@@ -103,6 +106,7 @@ fn consecutive(facts: &Facts<'_>, findings: &mut Findings) {
     let jumped = |before: u64, revision: u64| before + 1 < revision && advanced.contains(&(revision - 1));
     for pair in facts.versions.windows(2) {
         let ((before_in, before), (index, version)) = (pair[0], pair[1]);
+        findings.judged("revision_order: no gaps");
         let again = version.revision == before.revision && before_in == index;
         if !again && version.revision != before.revision + 1 && !jumped(before.revision, version.revision) {
             let what = format!("revision {} in entry {index} follows revision {}", version.revision, before.revision);

@@ -15,6 +15,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     facts.reopened().iter().for_each(|_| hit(marks::REOPENED));
     let (mut bound, mut ended) = (Bound::new(), BTreeSet::new());
     for (&index, entry) in &facts.history.entries {
+        let ending_keys =
+            bound.values().filter(|(owner, _)| entry.expired.contains(owner) || entry.closed.contains(owner)).count();
+        findings.judged_many("session_ends", ending_keys);
         let mut broken = |what: String| findings.broken(facts.shown_at(index), format!("entry {index}: {what}"));
         for session in &entry.expired {
             let keys = bound.iter().filter(|(_, (owner, _))| owner == session);

@@ -27,6 +27,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let Some((before, after)) = before.zip(after) else { continue };
             let counted = at_fastest(after.clock_ms.saturating_sub(before.clock_ms), history.drift_ppm_max);
             let allowed = (noticed - before.at) + (after.at - last.at);
+            findings.judged("stalls");
             if counted > allowed {
                 let stall = format!("the disks hung from {} to {}", time(first.at), time(last.at));
                 let what =

@@ -11,6 +11,7 @@ const BEHIND_MS_MAX: u64 = 50;
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let Some(clock_ms) = entry.clock_ms else { continue };
+        findings.judged_if("stamps", entry.stamp_ms > 0);
         if entry.stamp_ms > 0 && entry.stamp_ms + BEHIND_MS_MAX < clock_ms {
             let what = format!("entry {index} is stamped {} ms, behind the state's clock", entry.stamp_ms);
             let what = format!("{what} of {clock_ms} ms: sessions live longer by the difference");

@@ -17,6 +17,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut done = Done::new();
     for call in &facts.history.calls {
         let Action::PutOn { terms, key, value } = &call.action else { continue };
+        findings.judged_if("terms: foreign sessions", matches!(terms, Terms::Foreign { .. }));
         let versions = facts.by_key.get(key.as_str()).into_iter().flatten();
         let own = versions.filter(|version| version.value.as_ref() == Some(value));
         done.extend(own.map(|version| (version.revision, (call, *terms))));
@@ -58,6 +59,7 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     }
     for (revision, (call, terms)) in done {
         let now = all.partition_point(|rules| rules.after < *revision).saturating_sub(1);
+        findings.judged_if("terms: allowed writes", matches!(terms, Terms::Allowed) && all[now].allow.is_some());
         if let (Terms::Allowed, Some(Rules { revision: rules, allow: Some(false), .. })) = (terms, all.get(now)) {
             let what = format!("done in revision {revision}, where rules {rules} forbid it");
             findings.broken(facts.made_at(*revision).unwrap_or(call.end), format!("{what}: {}", say(call)));
@@ -70,6 +72,7 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     for call in facts.history.calls.iter().filter(forbidden) {
         let ends = all.iter().skip(1).map(|next| next.from).chain([facts.history.end]);
         let mut meanwhile = all.iter().zip(ends).filter(|(rules, end)| rules.from <= call.end && *end >= call.start);
+        findings.judged_if("terms: forbidden writes", meanwhile.clone().all(|(rules, _)| rules.allow.is_some()));
         if meanwhile.all(|(rules, _)| rules.allow == Some(true)) {
             findings.broken(call.end, format!("forbidden, and no rules forbade it: {}", say(call)));
         }
@@ -86,6 +89,7 @@ fn order(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
         }
         let Terms::Order { session, connection, sequence } = *terms else { continue };
         let at = facts.made_at(*revision).unwrap_or(call.end);
+        findings.judged("terms: order");
         let mut wrong = |what: String| findings.broken(at, format!("{what}, in revision {revision}: {}", say(call)));
         if let Some(now) = connections.get(&session).filter(|now| **now != connection) {
             wrong(format!("the session was attached to connection {now} by then"));

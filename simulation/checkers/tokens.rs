@@ -39,6 +39,7 @@ fn log(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(at, format!("token {token} of {name} isn't a revision that was made by entry {index}"));
             }
             let before = latest.insert(name, *token);
+            findings.judged_if("tokens: log", before.is_some());
             if let Some(before) = before.filter(|before| before >= token) {
                 findings
                     .broken(at, format!("{name}: token {token} was granted in entry {index}, after token {before}"));
@@ -71,6 +72,7 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(call.end, format!("token {token} for two claims: {}; {}", say(other), say(call)));
         }
         let old_claim = earlier.get(&(lock.as_str(), *session)).is_some_and(|first| *first < call.start);
+        findings.judged_if("tokens: clients", greatest.is_some() && !old_claim);
         if let Some((most, from)) = greatest.filter(|(most, _)| *most >= token && !old_claim) {
             let what = format!("token {token}, though token {most} was known before: {}; {}", say(call), say(from));
             findings.broken(call.end, what);

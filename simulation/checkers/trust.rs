@@ -20,6 +20,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         *newest = sent.max(*newest);
         // `Hold` states its lease in whole milliseconds.
         let bound = ttl_ms * MS - (ttl_ms / 100 * MS).max(ALLOWANCE_MIN);
+        findings.judged_if("trust", sent == *newest);
         if sent == *newest && length > bound {
             let what = format!("session {session} has a TTL of {ttl_ms} ms, and was renewed at {}", time(sent));
             findings.broken(sent, format!("{what}; its holder trusts it for {}, not {}", time(length), time(bound)));

@@ -26,12 +26,17 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let mut following =
             Following { facts, watch, changes, next: (watch.from > 0).then_some(watch.from), over: false };
         for (at, told) in &watch.told {
+            findings.judged_if("watches: events", matches!(told, Told::Events(_)));
+            findings.judged_if("watches: snapshots", matches!(told, Told::Snapshot { .. }));
+            findings.judged_if("watches: progress", matches!(told, Told::Progress { .. }));
+            findings.judged_if("watches: compaction", matches!(told, Told::Compacted { .. }));
             if let Err(wrong) = following.told(*at, told) {
                 findings.broken(*at, format!("{}: {wrong}", following.who()));
                 following.over = true;
                 break;
             }
         }
+        findings.judged_if("watches: nothing missing", following.must_be_complete());
         if let Some(missing) = following.missing() {
             let at = facts.made_at(missing.revision).unwrap_or(facts.history.end);
             findings
@@ -165,11 +170,14 @@ impl Following<'_> {
         &self.changes[self.changes.partition_point(|change| change.revision < next)..]
     }
 
+    fn must_be_complete(&self) -> bool {
+        self.watch.to_the_end && !self.over && self.next.is_some()
+    }
+
     /// Returns a change that the watcher should have received by the end of the run, but didn't.
     fn missing(&self) -> Option<&Version> {
-        let complete = self.watch.to_the_end && !self.over && self.next.is_some();
         let until = self.facts.last_revision();
-        self.after().first().copied().filter(|missing| complete && missing.revision <= until)
+        self.after().first().copied().filter(|missing| self.must_be_complete() && missing.revision <= until)
     }
 }
 

@@ -17,10 +17,12 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let Some(claim) = facts.claims.get(token) else { continue };
         let what = || format!("{lock}: token {token} was acquired at {} for at most {limit_ms} ms", time(*acquired));
         let granted = claim.granted.map_or(0, |index| facts.shown_at(index));
+        findings.judged_if("max_hold: never early", interrupted.is_some());
         if let Some(at) = interrupted.filter(|at| *at < earliest(history, granted, *limit_ms)) {
             findings.broken(at, format!("{}, and was interrupted early, at {}", what(), time(at)));
         }
         let limit = acquired + at_slowest(*limit_ms, history.drift_ppm_max) + ROUNDING;
+        findings.judged_if("max_hold: never late", limit < history.end);
         if *valid_until > limit {
             findings.broken(limit, format!("{}, and was still valid at {}", what(), time(*valid_until)));
         }

@@ -15,6 +15,7 @@ const SAMPLE_GAP_MAX: Time = SECOND;
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let coordination = &facts.history.coordination;
     let (Some((_, until)), Some(best)) = (coordination.calm, coordination.candidates.iter().max()) else { return };
+    findings.judged("priorities");
     let from = until.saturating_sub(STAYS_FOR);
     let late: Vec<&Leading> =
         coordination.leading.iter().filter(|leading| (from..=until).contains(&leading.at)).collect();

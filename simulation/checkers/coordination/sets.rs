@@ -20,18 +20,23 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let coordination = &facts.history.coordination;
     for set in &coordination.sets {
         let what = || format!("client {} asked for {:?} at {}", set.client, set.locks, time(set.start));
+        findings.judged_if("sets: grants", set.end.is_some() && !set.tokens.is_empty());
         if let Some(end) = set.end.filter(|_| !set.tokens.is_empty())
             && let Err(why) = check_grant(facts, set, end)
         {
             findings.broken(end, format!("{}, and got the tokens {:?}: {why}", what(), set.tokens));
         }
         let waited = |(from, until): &(Time, Time)| until.saturating_sub(set.start.max(*from));
+        let has_time =
+            coordination.calm.is_some_and(|calm| waited(&calm) > WAIT_MAX && set.end.is_none_or(|end| end > calm.0));
+        findings.judged_if("sets: waits", has_time);
         if let Some((_, until)) = coordination.calm.filter(|calm| set.is_left_waiting && waited(calm) > WAIT_MAX) {
             findings.broken(until, format!("{}, and still waits after the faults", what()));
         }
     }
     let Some((from, until)) = coordination.calm else { return };
     let mut late = coordination.sets.iter().filter(|set| set.start >= from && set.end.is_some()).peekable();
+    findings.judged_if("sets: after the faults", late.peek().is_some());
     if late.peek().is_some() && late.all(|set| set.tokens.is_empty()) {
         findings.broken(until, "every set fails after the faults");
     }

@@ -12,8 +12,11 @@ use crate::{
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let notes = &facts.history.patterns;
     let living = notes.iter().filter(|noted| matches!(noted.note, Note::FinalBreaker { .. })).count();
+    findings.judged_many("breaker: after the faults", living);
     let mut failing = BTreeSet::new();
     for Noted { at, process, note, .. } in notes {
+        let is_alone = matches!(note, Note::CallFailed | Note::BreakerOpened) && failing.len() < 2;
+        findings.judged_if("breaker: one bad process", is_alone);
         match note {
             Note::CallFailed => _ = failing.insert(process),
             Note::BreakerOpened if failing.len() < 2 && !failing.contains(process) => {

@@ -23,6 +23,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
     let mut winners = BTreeMap::new();
     for Noted { at, process, note, .. } in &facts.history.patterns {
+        findings.judged_if("once: successes", matches!(note, Note::OnceDone { .. }));
+        findings.judged_if("once: after the faults", matches!(note, Note::FinalOnce { .. }));
         match note {
             Note::OnceDone { run, .. } if done_at.get(run.as_str()).is_none_or(|done| done > at) => {
                 findings.broken(*at, format!("process {process} was told that {run} is done, but its mark isn't set"));

@@ -17,6 +17,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     // most. `since` is its start, and `calls` is its number of calls.
     let (mut since, mut calls) = (0, 0);
     for Noted { at, process, note, .. } in &facts.history.patterns {
+        findings.judged_if("rate: after the faults", matches!(note, Note::FinalRate { .. }));
         match note {
             Note::Passed { per_second } => {
                 let rate = u64::from(*per_second);
@@ -24,6 +25,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     (since, calls) = (*at, 0);
                 }
                 calls += 1;
+                findings.judged("rate: limit");
                 if calls * SECOND > rate * (at - since + SECOND) {
                     findings.broken(*at, format!("{calls} calls passed since {}, at {rate} a second", time(since)));
                 }

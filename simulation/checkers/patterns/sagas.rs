@@ -53,6 +53,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         match &noted.note {
             Note::Effect(call) => runs.entry(&call.run).or_default().effects.push((noted.at, call)),
             Note::Outcome { run, is_done } => {
+                findings.judged("sagas: outcomes");
                 let ended = runs.entry(run).or_default().ended;
                 if !ended.is_some_and(|(at, was_done)| at <= noted.at && was_done == *is_done) {
                     findings.broken(noted.at, format!("the starter of run {run} got a wrong outcome"));
@@ -64,6 +65,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     for (id, run) in runs {
+        findings.judged_many("sagas: effects", run.effects.len());
         if let Some((at, fault)) = fault(&run, facts.history.end) {
             let keys: Vec<&str> = run.effects.iter().map(|(_, call)| call.key.as_str()).collect();
             findings.broken(at, format!("run {id} {fault}; its effects: {keys:?}"));
@@ -87,6 +89,7 @@ fn recorded<'a>(facts: &Facts<'a>, findings: &mut Findings) -> BTreeMap<&'a str,
         }
         for token in tokens.iter().skip(run.results).filter_map(Value::as_u64) {
             let token = run.record["lent"].as_u64().unwrap_or(token);
+            findings.judged("sagas: owners");
             if facts.claims.get(&token).is_none_or(|claim| claim.deleted.is_some_and(|end| end < version.revision)) {
                 findings.broken(at, format!("run {id} was recorded by token {token}, which no longer owned its share"));
             }

@@ -16,6 +16,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 if !claim.is_some_and(|claim| has_passed(claim.granted)) {
                     findings.broken(*at, format!("process {process} works on {lock}, but {token} wasn't granted"));
                 }
+                findings.judged_if("shards: one owner", facts.history.clocks_within_allowance);
                 let mut later = facts.claims.range(token.saturating_add(1)..);
                 if facts.history.clocks_within_allowance
                     && let Some((next, _)) = later.find(|(_, claim)| claim.name == lock && has_passed(claim.granted))
@@ -31,6 +32,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     let Some((at, count)) = end else { return };
+    findings.judged("shards: after the faults");
     let mut all = owned.concat();
     all.sort_unstable();
     if !all.into_iter().eq(0..count) {

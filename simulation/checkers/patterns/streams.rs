@@ -59,6 +59,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     for (consumer, handled) in consumers {
+        findings.judged_many("streams: reactions", due.len());
         if let Some((place, (at, got))) =
             handled.iter().enumerate().find(|(place, got)| due.get(*place) != Some(&got.1))
         {
@@ -70,6 +71,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for noted in &facts.history.patterns {
         let Note::Appended { stream, version, data } = &noted.note else { continue };
         let stored = streams.get(stream.as_str()).and_then(|events| events.get(version.checked_sub(1)? as usize));
+        findings.judged("streams: appends");
         if stored != Some(data) {
             findings.broken(noted.at, format!("{data} was acknowledged as {stream}/{version}, which is {stored:?}"));
         }

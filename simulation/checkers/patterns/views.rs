@@ -12,6 +12,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut reached = BTreeMap::new();
     for Noted { at, process, note, .. } in &facts.history.patterns {
         let Note::Viewed { revision, awaited, values } = note else { continue };
+        findings.judged("views");
         let view = format!("the view of process {process} at revision {revision}");
         let least = reached.insert(process, revision).unwrap_or(&0).max(awaited);
         if revision < least {

@@ -26,12 +26,14 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
             let until = next.map_or(history.end, |next| replay.log[next.position].at);
             let due = latest(facts, &weather, written.at, until, ttl_ms) - WINDOW;
+            let has_expired = next.is_some_and(|next| next.is_expiry);
+            findings.judged_if("redis_expiry: never late", has_expired);
             if until > due {
                 findings.broken(due, format!("{}, and was still there at {}", what(), time(until)));
             }
-            if next.is_some_and(|next| next.is_expiry)
-                && first_cause(facts, &replay, key, change).is_some_and(|sent| until < earliest(history, sent, ttl_ms))
-            {
+            let sent = has_expired.then(|| first_cause(facts, &replay, key, change)).flatten();
+            findings.judged_if("redis_expiry: never early", sent.is_some());
+            if sent.is_some_and(|sent| until < earliest(history, sent, ttl_ms)) {
                 findings.broken(until, format!("{}, and expired early, at {}", what(), time(until)));
             }
         }

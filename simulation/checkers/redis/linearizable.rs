@@ -44,6 +44,7 @@ fn check_key(replay: &Replay<'_>, key: &str, calls: &[&Call], findings: &mut Fin
             [window.start, window.end].map(|end| changes.partition_point(|change| change.position < end));
         let explained: Vec<usize> = (first..end).filter(|change| replay.explains(call, &changes[*change])).collect();
         explained.iter().for_each(|change| causes[*change].push(number));
+        findings.judged_if("redis_linearizable: replies", matches!(call.outcome, Outcome::Replied(_)));
         if matches!(call.outcome, Outcome::Replied(_)) && !replay.is_read(call) {
             writes.push(call);
             effects.push(explained);
@@ -53,6 +54,7 @@ fn check_key(replay: &Replay<'_>, key: &str, calls: &[&Call], findings: &mut Fin
         let (start, around) = (time(call.start), replay.describe(call));
         findings.broken(call.end, format!("no state explains the reply to client {call} (sent at {start})\n{around}"));
     }
+    findings.judged_many("redis_linearizable: changes", changes.iter().filter(|change| !change.is_expiry).count());
     for change in unmatched(&causes).into_iter().map(|change| &changes[change]).filter(|change| !change.is_expiry) {
         let (point, before, after) = (replay.log[change.position], change.before, change.after);
         let what = format!("no call explains entry {} (clock {})", point.index, point.clock_ms);

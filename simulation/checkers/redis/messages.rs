@@ -29,6 +29,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             (Command::Leave { holder, .. }, Outcome::Replied(Reply::Number(1))) => (holder, true),
             _ => continue,
         };
+        findings.judged("redis_messages: published");
         if positions.contains_key(message.as_str()) != is_due {
             let fate = if is_due { "lost" } else { "published despite the refusal" };
             findings.broken(call.end, format!("the message {message} was {fate}: client {call}"));
@@ -48,6 +49,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let first = messages.first().and_then(|(_, message)| positions.get(message.as_str()));
         let expected =
             published[first.map_or(due, |first| due.min(*first))..].iter().map(|(_, message, _)| Some(*message));
+        findings.judged_many("redis_messages: received", messages.len());
         let mut pairs = messages.iter().zip(expected.chain([None]));
         if let Some(((at, message), expected)) =
             pairs.find(|((_, message), expected)| Some(message.as_str()) != *expected)

@@ -22,6 +22,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut holders = BTreeSet::new();
     for belief in &facts.history.redis.beliefs {
         let is_first = holders.insert(&belief.holder);
+        findings.judged_if("redis_owners", !is_first);
         if let Some(other) = last.insert(&belief.key, belief).filter(|other| other.holder != belief.holder && !is_first)
         {
             let Belief { at, key, holder } = belief;

@@ -21,6 +21,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut answered: Vec<(&Tally, i64)> = Vec::new();
     for tally in tallies {
         let Outcome::Replied(reply) = &tally.outcome else { continue };
+        findings.judged("redis_scripts: order");
         let mut broken = |why: String| findings.broken(tally.end, format!("tally {} got {reply:?}: {why}", tally.id));
         let Some((total, previous)) = consistent(reply) else {
             broken("the counters don't add up".to_owned());
@@ -56,6 +57,7 @@ fn check_sums(facts: &Facts<'_>, findings: &mut Findings) {
     for written in versions(SUM).filter(|version| version.value.is_some()) {
         // Several scripts may share a revision.
         let (revision, possible) = (written.revision, sum(written.revision - 1)..=sum(written.revision));
+        findings.judged("redis_scripts: read keys");
         if !number(written).is_some_and(|sum| possible.contains(&sum)) {
             let what =
                 format!("revision {revision} has the sum {:?}, but the counters had {possible:?}", written.value);

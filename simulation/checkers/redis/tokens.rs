@@ -20,6 +20,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let Value::Text(holder) = &after.value else { continue };
             let (at, token) = (replay.log[change.position].at, after.token);
             let is_renewal = change.before.is_some_and(|before| before.value == after.value);
+            findings.judged_if("redis_tokens: renewals", is_renewal);
+            findings.judged_if("redis_tokens: new holders", !is_renewal && highest > 0);
             if is_renewal && token != highest {
                 findings
                     .broken(at, format!("{key}: a renewal changed the token of {holder} from {highest} to {token}"));
@@ -38,6 +40,7 @@ fn counters(facts: &Facts<'_>, findings: &mut Findings) {
             for version in entry.versions.iter().filter(|version| version.key == key.as_bytes()) {
                 let Some(old) = token.replace(version.create_revision) else { continue };
                 hit(marks::REDIS_COUNTED);
+                findings.judged("redis_tokens: counters");
                 if old != version.create_revision {
                     findings.broken(facts.shown_at(*index), format!("{key}: INCR replaced token {old}"));
                 }

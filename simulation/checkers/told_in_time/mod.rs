@@ -43,8 +43,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for wait in &facts.history.waits {
         let applied = wait.server.and_then(|server| applications.get(&server)).map(Vec::as_slice).unwrap_or_default();
         let late = match &wait.awaited {
-            Awaited::Grant { lock, session } => late_grant(facts, &weather, wait, applied, (lock, *session)),
-            Awaited::Leader { election, observer } => late_leader(facts, wait, applied, (election, *observer)),
+            Awaited::Grant { lock, session } => late_grant(facts, &weather, wait, applied, (lock, *session), findings),
+            Awaited::Leader { election, observer } => {
+                late_leader(facts, wait, applied, (election, *observer), findings)
+            }
         };
         if let Some((due, what)) = late.filter(|(due, _)| !is_excused(facts.history, wait, *due)) {
             let server = wait.server.map(|server| format!(" at server {server}")).unwrap_or_default();
@@ -62,6 +64,7 @@ fn late_grant(
     wait: &Wait,
     applied: &[&Applied],
     (lock, session): (&str, u64),
+    findings: &mut Findings,
 ) -> Option<(Time, String)> {
     if wait.until - wait.from < NOTICE_MAX {
         return None;
@@ -69,14 +72,18 @@ fn late_grant(
     let (index, token, claim) = awaited_claim(facts, wait, (lock, session))?;
     let decided = facts.applied_at(index)?;
     let soon = decided + NOTICE_MAX + 2 * weather.delay(decided, wait.until);
-    let due = match wait.server {
-        _ if soon < facts.history.calm_until => soon,
+    let (case, due) = match wait.server {
+        _ if soon < facts.history.calm_until => ("told_in_time: grants without faults", soon),
         Some(_) => {
             let known = applied.iter().find(|applied| applied.index >= index)?.at;
-            (known + NOTICE_MAX).max(wait.from + CLAIM_MAX)
+            ("told_in_time: grants at one server", (known + NOTICE_MAX).max(wait.from + CLAIM_MAX))
         }
-        None => decided + MOVE_MAX + weather.idle(decided, wait.until) + weather.delay(decided, wait.until),
+        None => {
+            let excused = weather.idle(decided, wait.until) + weather.delay(decided, wait.until);
+            ("told_in_time: grants at any server", decided + MOVE_MAX + excused)
+        }
     };
+    findings.judged_if(case, decided <= wait.until && !is_excused(facts.history, wait, due));
     let fate = if claim.granted.is_some() { "was granted" } else { "ended" };
     let what = || format!("{lock}: token {token} {fate} at {}, and its caller wasn't told", time(decided));
     (due < wait.until).then(|| (due, what()))
@@ -114,12 +121,14 @@ fn late_leader(
     wait: &Wait,
     applied: &[&Applied],
     (election, observer): (&str, u64),
+    findings: &mut Findings,
 ) -> Option<(Time, String)> {
     let views: Vec<&Observed> = facts.history.observed.iter().filter(|view| view.observer == observer).collect();
     let ends = views.iter().skip(1).map(|next| next.at).chain([wait.until]);
     views.iter().zip(ends).find_map(|(view, end)| {
         let then = end.checked_sub(NOTICE_MAX).filter(|then| *then > view.at)?;
         let revision = applied.get(applied.partition_point(|applied| applied.at <= then).checked_sub(1)?)?.revision;
+        findings.judged_if("told_in_time: observers", !is_excused(facts.history, wait, end));
         let leader = facts.elected_at(election, revision).filter(|_| revision > view.revision);
         let value = leader.and_then(|token| facts.announced_at(token, revision))?;
         let what = || format!("{election}: the observer wasn't told of {value:?}, which revision {revision} has");

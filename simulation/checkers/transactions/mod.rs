@@ -85,6 +85,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let unanswered = new.collect::<Vec<_>>().first().copied();
         let txn_call = made.remove(&revision).or(unanswered);
         let mut deleted = written.iter().filter(|(_, version)| version.is_none());
+        let is_expiry = txn_call.is_none() && deleted.clone().any(|(key, _)| model.ends.get(key).is_some());
+        findings.judged_if("transactions: expiries", is_expiry);
         let expiry = match txn_call {
             Some(_) => model.ends.check_none_due(),
             None => deleted.try_for_each(|(key, _)| model.ends.expire(key)),
@@ -136,6 +138,7 @@ fn check_call(
     findings: &mut Findings,
 ) {
     let TxnCall { call, txn, reply } = txn_call;
+    findings.judged("transactions: model");
     let at = facts.made_at(revision).unwrap_or(call.end);
     if let Ended::Refused(why) = &call.ended {
         return findings.broken(at, format!("refused ({why}), and done in revision {revision}: {}", say(call)));

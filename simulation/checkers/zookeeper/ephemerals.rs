@@ -24,6 +24,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             deleted.extend(changes.filter(|change| matches!(change, Change::Delete { .. })).map(Change::path));
             let closed = call.reply.filter(|reply| *call.request == Request::Close && *reply.answer == Answer::Done);
             let Some(reply) = closed else { continue };
+            findings.judged("zk_ephemerals: closes");
             let end = history.entries.iter().find(|(_, entry)| entry.closed.contains(&connection.session));
             if end.is_none_or(|(index, _)| facts.shown_at(*index) > reply.at) {
                 findings.broken(reply.at, format!("the session is still open: {call}"));
@@ -37,6 +38,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             nodes.extend(owners.get(data.as_str()).map(|session| (path, session)));
         } else if let Some(session) = nodes.remove(path) {
             let entry = &history.entries[index];
+            findings.judged_if("zk_ephemerals: nodes", !deleted.contains(path));
             if entry.expired.contains(session) || entry.closed.contains(session) {
                 hit(marks::ZK_EPHEMERAL);
             } else if !deleted.contains(path) && !is_deleted_as_key(history, &version.key, facts.shown_at(*index)) {

@@ -24,6 +24,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 Request::Read { .. } => (connection.greeted, "handshake"),
                 _ => continue,
             };
+            findings.judged_if("zk_freshness", facts.newest_at(since).is_some());
             if let Some(newest) = facts.newest_at(since).filter(|newest| zxid < *newest) {
                 findings.broken(at, format!("revision {newest} was applied before the {what}: {call}"));
             }

@@ -26,6 +26,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(at, format!("the owner has no node {path} with czxid {czxid} at revision {zxid}"));
         }
         let Some((other, other_czxid)) = previous.replace((path, czxid)) else { continue };
+        findings.judged("zk_lock");
         if tree.node(other, zxid).is_some() {
             findings.broken(at, format!("{other} and {path} both own the lock at revision {zxid}"));
         } else if czxid <= other_czxid {

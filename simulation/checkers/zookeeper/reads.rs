@@ -21,6 +21,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             if matches!(answer, Answer::Failed(_)) {
                 continue;
             }
+            findings.judged("zk_reads");
             let due = read(&tree, *kind, path, zxid);
             if *answer != due {
                 findings.broken(at, format!("the state had {due:?}: {call}"));

@@ -50,6 +50,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 let is_owed = || is_calm(facts, &weather, sent.at, sent.at + timeout);
                 at < sent.at + lives(sent.thirds) || (at < sent.at + lives(3) && sent.at < at && is_owed())
             };
+            let was_answered = sent.iter().any(|sent| sent.answered.is_some_and(|then| then < at));
+            findings.judged_if("zk_sessions: never early", was_answered);
             if let Some(sent) = sent.iter().filter(|sent| sent.answered.is_some_and(|then| then < at)).find(is_early) {
                 findings.broken(at, format!("session {id} expired too soon after its message of {}", time(sent.at)));
             }
@@ -59,7 +61,9 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             // any time, and cause a renewal.
             let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
             let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
-            if at > heard + timeout / 3 + RENEWAL_MAX && is_calm(facts, &weather, heard, at) {
+            let is_bound = is_calm(facts, &weather, heard, at);
+            findings.judged_if("zk_sessions: never late", is_bound);
+            if is_bound && at > heard + timeout / 3 + RENEWAL_MAX {
                 findings
                     .broken(at, format!("session {id} was renewed, but its client is silent since {}", time(heard)));
             }
@@ -78,8 +82,9 @@ fn renewed_in_time(facts: &Facts<'_>, weather: &Weather, session: (u64, Time), s
     let renewals = entries().filter(|(_, entry)| entry.renewed.contains(&id)).map(|(at, _)| at);
     let renewals = Vec::from_iter(renewals.chain(greetings));
     for (at, due) in sent.iter().filter_map(|sent| Some((sent.at, sent.answered? + timeout / 3 + RENEWAL_MAX))) {
-        if due < until && weather.delay(at, due) <= DELAY_MAX && !renewals.iter().any(|then| (at..=due).contains(then))
-        {
+        let is_owed = due < until && weather.delay(at, due) <= DELAY_MAX;
+        findings.judged_if("zk_sessions: renewals", is_owed);
+        if is_owed && !renewals.iter().any(|then| (at..=due).contains(then)) {
             findings.broken(due, format!("session {id} wasn't renewed for its message of {}", time(at)));
         }
     }

@@ -19,14 +19,19 @@ use crate::{
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let tree = Tree::of(facts);
     for connection in &facts.history.zookeeper {
-        if let Err((at, what)) = follow(facts, &tree, connection) {
+        if let Err((at, what)) = follow(facts, &tree, connection, findings) {
             findings.broken(at, format!("{connection}: {what}"));
         }
     }
 }
 
 /// Checks a connection's messages in order, and returns the first violation.
-fn follow<'a>(facts: &Facts<'_>, tree: &Tree<'a>, connection: &'a Connection) -> Result<(), (Time, String)> {
+fn follow<'a>(
+    facts: &Facts<'_>,
+    tree: &Tree<'a>,
+    connection: &'a Connection,
+    findings: &mut Findings,
+) -> Result<(), (Time, String)> {
     let calls: BTreeMap<_, _> = calls::of_connection(connection).into_iter().map(|call| (call.xid, call)).collect();
     // The events that the connection's watches must still deliver. If several watches cover the
     // same change, the client gets only one event.
@@ -53,6 +58,7 @@ fn follow<'a>(facts: &Facts<'_>, tree: &Tree<'a>, connection: &'a Connection) ->
                 }
             }
             Message::Event(kind, path) => {
+                findings.judged("zk_watches");
                 let event = due.iter().find(|event| event.kind == *kind && event.path == path).copied();
                 let is_made = |event: &Event<'_>| facts.made_at(event.revision).unwrap_or(facts.history.end) <= *at;
                 let Some(event) = event.filter(is_made) else {

@@ -16,6 +16,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for calls in calls::by_session(facts.history) {
         let mut last = 0;
         for call in calls.iter().filter(|call| !call.request.changes().is_empty()) {
+            findings.judged("zk_writes");
             match check_write(&tree, call, last) {
                 Ok(revision) => last = revision.unwrap_or(last),
                 Err(what) => {

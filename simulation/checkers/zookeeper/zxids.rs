@@ -14,6 +14,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for call in calls::of_connection(connection) {
             let Some(Reply { at, zxid, .. }) = call.reply else { continue };
             let applied = |at| facts.newest_at(at).unwrap_or_default();
+            findings.judged("zk_zxids: order");
+            findings.judged_if("zk_zxids: sync", *call.request == Request::Sync);
             if zxid < seen {
                 findings.broken(at, format!("the zxid goes back from {seen}: {call}"));
             } else if zxid > applied(at) {
