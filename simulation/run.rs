@@ -154,7 +154,7 @@ fn nothing(schedule: Schedule, why: &str) -> Outcome {
     Outcome {
         schedule,
         history: History::default(),
-        verdict: Verdict { broken, unknown: Vec::new() },
+        verdict: Verdict { broken, ..Verdict::default() },
         trace: 0,
         lines: 0,
         marks: BTreeMap::new(),
@@ -177,7 +177,7 @@ fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
         ),
     };
     let broken = vec![Broken { checker: "no end in real time", at, what: why }];
-    Outcome { history, verdict: Verdict { broken, unknown: Vec::new() }, ..nothing(schedule, "") }
+    Outcome { history, verdict: Verdict { broken, ..Verdict::default() }, ..nothing(schedule, "") }
 }
 
 /// The prefix of the names of worlds' threads.

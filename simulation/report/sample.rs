@@ -105,7 +105,11 @@ pub fn history() -> History {
 /// A verdict with one violation and one checker that couldn't decide.
 pub fn verdict() -> Verdict {
     let broken = Broken { checker: "one owner", at: 5 * SECOND, what: "1 and 2 own `l` <both>".to_owned() };
-    Verdict { broken: vec![broken], unknown: vec![("linearizable", "too many calls at once".to_owned())] }
+    Verdict {
+        broken: vec![broken],
+        unknown: vec![("linearizable", "too many calls at once".to_owned())],
+        ..Verdict::default()
+    }
 }
 
 pub fn figures() -> Figures {
