@@ -19,6 +19,8 @@ use crate::{
 
 /// Maximum time for a renewal to be batched, proposed and applied.
 const RENEWAL_MAX: Time = 1_000 * MS;
+/// Maximum time until a server without faults reads a message, which may wait behind a pipeline.
+const READ_MAX: Time = 1_000 * MS;
 /// Maximum time that the cluster needs to recover after a fault is repaired or the voters change.
 const RECOVERY_MAX: Time = 5_000 * MS;
 /// If faults delay messages and syncs by more than this, a server may give up on a renewal.
@@ -57,11 +59,13 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         for (id, (timeout, sent)) in entry.renewed.iter().filter_map(|id| sessions.get_key_value(id)) {
-            // Skip the check while a message is unanswered: that message may reach the server at
-            // any time, and cause a renewal.
-            let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
+            // Under faults, an unanswered message may reach the server at any time, and cause a
+            // renewal. Most clients leave such messages behind, so they excuse nothing before that.
+            let is_before_faults = at < facts.history.calm_until && weather.delay(0, at) <= DELAY_MAX;
+            let read_by = |sent: &Sent| sent.answered.or(is_before_faults.then_some(sent.at + READ_MAX));
+            let heard = sent.iter().filter(|sent| sent.at <= at).map(read_by);
             let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
-            let is_bound = is_calm(facts, &weather, heard, at);
+            let is_bound = is_before_faults || is_calm(facts, &weather, heard, at);
             findings.judged_if("zk_sessions: never late", is_bound);
             if is_bound && at > heard + timeout / 3 + RENEWAL_MAX {
                 findings

@@ -169,6 +169,14 @@ fn a_renewal_for_a_silent_client_is_rejected() {
 }
 
 #[test]
+fn an_unanswered_message_excuses_late_renewals_only_under_faults() {
+    let mut history = pinged(15, Entry { renewed: vec![7], ..Entry::default() });
+    history.zookeeper[0].pongs.clear();
+    accepts(sessions::check, &history);
+    rejects(sessions::check, &History { calm_until: 20 * SECOND, ..history }, "is silent");
+}
+
+#[test]
 fn a_message_without_a_renewal_is_rejected() {
     let renewal = || Entry { renewed: vec![7], ..Entry::default() };
     let renewed = |second| History { calm_until: 20 * SECOND, end: 20 * SECOND, ..pinged(second, renewal()) };
