@@ -178,3 +178,19 @@ pub(super) fn noted(notes: impl IntoIterator<Item = (Time, u64, patterns::Note)>
     let noted = notes.into_iter().map(|(at, process, note)| patterns::Noted { at, client: 1, process, note });
     History { patterns: noted.collect(), ..calls(Vec::new()) }
 }
+
+/// Lets a server lead in the term of its own number, with samples in which no entry waits.
+pub(super) fn leads(history: &mut History, server: Server, from: Time, until: Time) {
+    history.election_timeout = 500 * MS;
+    history.leaders.push(Led { server, term: server, from, until });
+    let sample = |at| Replication { at, term: server, is_raft_leader: true, ..Replication::default() };
+    history.replication.insert(server, (from..=until).step_by(SAMPLE_INTERVAL as usize).map(sample).collect());
+}
+
+/// Server 1 leads throughout, but writes no entry between these times.
+pub(super) fn silent(mut history: History, from: Time, until: Time) -> History {
+    let end = history.end;
+    leads(&mut history, 1, 0, end);
+    history.applied.retain(|applied| applied.at <= from || applied.at >= until);
+    history
+}

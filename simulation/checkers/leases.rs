@@ -5,11 +5,8 @@
 //! for each change of leader. Slow links, slow disks and lost messages extend the bound, because
 //! they delay the entry that expires the session.
 //!
-//! Time without a leader is measured in two ways, and the larger result counts:
-//!
-//! - The time during which no server was observed as leader, or the leader's commits stalled.
-//! - The gaps of more than a second between applied entries. While sessions exist, a working leader
-//!   writes an entry each second.
+//! Only [obstacles](super::obstacles) count as time without a leader. A leader that could commit,
+//! but proposes nothing, has no excuse.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +17,7 @@ use super::{
     weather::{STAMPS, Weather},
 };
 pub(super) use crate::history::MS;
-use crate::history::{Action::CloseSession, History, Led, Time};
+use crate::history::{History, Time};
 
 /// The longest time for which a server collects renewals before it proposes them.
 pub(super) const WINDOW: Time = 500 * MS;
@@ -63,12 +60,17 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let weather = Weather::of(facts);
     let mut ttls: BTreeMap<u64, u64> =
         facts.history.renewals.iter().map(|renewed| (renewed.session, renewed.ttl_ms)).collect();
-    // The time of each session's last renewal or opening in the log. If the log records no renewals
-    // at all, the check for late expiry is skipped.
+    // The time of each session's last renewal or opening in the log.
     let mut renewed: BTreeMap<u64, Time> = BTreeMap::new();
-    let exact = facts.history.entries.values().any(|entry| !entry.renewed.is_empty());
+    // The log of real processes shows no renewals, so it can't show that an expiry is late.
+    let exact = facts.history.entries.values().any(|entry| entry.clock_ms.is_some() || !entry.renewed.is_empty());
     let full = facts.history.entries.iter().filter(|(_, entry)| entry.expired.len() >= EXPIRIES_MAX);
     let full: Vec<Time> = full.map(|(index, _)| facts.shown_at(*index)).collect();
+    let bound = |from: Time, at: Time, ttl_ms| {
+        // Each entry that is full of expiries can make the others wait for one more round.
+        let rounds = full.iter().filter(|then| (from..at).contains(*then)).count() as Time;
+        latest(facts, &weather, from, at, ttl_ms) + rounds * (SLACK + weather.delay(from, at))
+    };
     for (&index, entry) in &facts.history.entries {
         let Some(at) = facts.applied_at(index) else { continue };
         for session in &entry.expired {
@@ -81,10 +83,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 );
             }
             if let (Some(from), Some(ttl_ms), true) = (renewed.remove(session), ttls.get(session), exact) {
-                // Each entry that is full of expiries can make the others wait for one more round.
-                let rounds = full.iter().filter(|then| (from..at).contains(*then)).count() as Time;
-                let latest = latest(facts, &weather, from, at, *ttl_ms) + rounds * (SLACK + weather.delay(from, at));
-                findings.judged("leases: never late");
+                let latest = bound(from, at, *ttl_ms);
+                count_expiry(facts.history, &weather, (from, at), findings);
                 if at > latest {
                     let what =
                         format!("session {session} expired at {}; {} would have been in time", time(at), time(latest));
@@ -99,21 +99,31 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for session in &entry.renewed {
             renewed.insert(*session, at);
         }
+        for session in entry.closed.iter().filter(|closed| entry.alive.iter().all(|(id, _)| id != *closed)) {
+            renewed.remove(session);
+        }
     }
     if !exact {
         return;
     }
-    // A session that never expired, and still holds claims at the end of the run, may also have
-    // exceeded the bound.
-    let may_be_closed = |session| facts.history.calls.iter().any(|call| call.action == CloseSession { session });
-    for (session, from) in renewed.into_iter().filter(|(session, _)| !may_be_closed(*session)) {
+    // A session that never ended may also have exceeded the bound.
+    for (session, from) in renewed {
         let Some(ttl_ms) = ttls.get(&session) else { continue };
-        let latest = latest(facts, &weather, from, facts.history.end, *ttl_ms);
-        let holds = facts.claims.values().any(|claim| claim.session == session && claim.ended.is_none());
-        if holds && facts.history.end > latest {
-            let what = format!("session {session} was last renewed at {}, holds claims, and never expired", time(from));
+        let latest = bound(from, facts.history.end, *ttl_ms);
+        if facts.history.end > latest {
+            let what = format!("session {session} was last renewed at {}, and never expired", time(from));
             late(facts, (from, facts.history.end), latest, what, findings);
         }
+    }
+}
+
+/// Counts an expiry, unless obstacles excuse most of its lease. The last leader never steps down,
+/// so only samples show its time, and its expiries are also counted apart.
+fn count_expiry(history: &History, weather: &Weather, (from, at): (Time, Time), findings: &mut Findings) {
+    if 2 * weather.hindered(from, at) < at.saturating_sub(from) {
+        findings.judged("leases: never late");
+        let is_under_last = history.leaders.last().is_some_and(|last| last.from <= from);
+        findings.judged_if("leases: never late under the last leader", is_under_last);
     }
 }
 
@@ -149,23 +159,7 @@ pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time,
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
     let changes = history.leaders.iter().filter(|led| led.from >= from && led.from <= at).count() as Time;
-    let without = (nobody_led(&history.leaders, from, at) + weather.stalled(from, at)).max(weather.idle(from, at));
-    from + ttl + without + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
-}
-
-/// Returns for how long between `from` and `to` no leader was observed.
-fn nobody_led(leaders: &[Led], from: Time, to: Time) -> Time {
-    let mut terms: Vec<(Time, Time)> = leaders.iter().map(|led| (led.from, led.until)).collect();
-    if terms.is_empty() {
-        return 0;
-    }
-    terms.sort_unstable();
-    let (mut without, mut covered) = (0, from);
-    for (begin, until) in terms {
-        without += begin.min(to).saturating_sub(covered);
-        covered = covered.max(until);
-    }
-    without + to.saturating_sub(covered)
+    from + ttl + weather.hindered(from, at) + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 
 #[cfg(test)]
@@ -249,6 +243,56 @@ mod tests {
     fn a_late_end_is_rejected() {
         rejects(check, &session(Some(20)), "in time");
         rejects(check, &session(None), "never expired");
+    }
+
+    #[test]
+    fn a_leader_that_proposes_nothing_has_no_excuse() {
+        accepts(check, &silent(session(Some(13)), 3 * SECOND, 13 * SECOND));
+        rejects(check, &silent(session(Some(20)), 3 * SECOND, 20 * SECOND), "in time");
+        rejects(check, &silent(session(None), 3 * SECOND, 60 * SECOND), "never expired");
+    }
+
+    #[test]
+    fn a_pause_excuses_only_the_leader_and_only_for_its_length() {
+        let paused = |server, until| {
+            let machine = Machine::Server(server);
+            let conditions = vec![
+                Changed { at: 4 * SECOND, now: Condition::Paused(machine) },
+                Changed { at: until * SECOND, now: Condition::Up(machine) },
+            ];
+            History { conditions, ..silent(session(Some(20)), 3 * SECOND, 20 * SECOND) }
+        };
+        accepts(check, &paused(1, 11));
+        rejects(check, &paused(1, 5), "in time");
+        rejects(check, &paused(2, 11), "in time");
+    }
+
+    #[test]
+    fn a_stall_excuses_nothing_once_another_server_leads() {
+        let stalled_until = |until| {
+            let mut history = session(Some(20));
+            leads(&mut history, 1, 0, until * SECOND);
+            let samples = history.replication.values_mut().flatten();
+            samples.filter(|sample| sample.at >= 4 * SECOND).for_each(|sample| sample.last = 1);
+            history
+        };
+        accepts(check, &stalled_until(60));
+        // Server 1 is killed while an entry waits, or it never learns of its successor.
+        for mut history in [stalled_until(4), stalled_until(60)] {
+            leads(&mut history, 2, 5 * SECOND, 60 * SECOND);
+            rejects(check, &history, "in time");
+        }
+    }
+
+    #[test]
+    fn a_session_without_claims_or_renewals_must_end_too() {
+        let opened = Entry { opened: vec![(7, 1_000)], clock_ms: Some(0), ..Entry::default() };
+        let ticks = (1..10).map(|second| (second * SECOND, Entry::default()));
+        let mut history = History { end: 10 * SECOND, ..of_log([(0, opened)].into_iter().chain(ticks).collect()) };
+        history.calls.push(call(1, 1, 2, Action::CloseSession { session: 7 }, Ended::Unknown));
+        rejects(check, &history, "never expired");
+        history.entries.get_mut(&2).unwrap().closed.push(7);
+        accepts(check, &history);
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod looks;
 mod majorities;
 mod marks;
 mod numbered_names;
+mod obstacles;
 mod one_effect;
 mod one_owner;
 mod patterns;

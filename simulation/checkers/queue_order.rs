@@ -148,7 +148,7 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
             // several claims.
             let calls = asked.get(&(name, claim.session)).into_iter().flatten();
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
-            // Extend the bound by the time in which the cluster applied no entries.
+            // Extend the bound by the time in which the cluster could apply no entries.
             let latest = |last: Time| last.saturating_add(WITHDRAWN_AFTER + weather.idle(last, until));
             findings.judged_if("queue_order: withdrawn", last.is_some());
             if let Some(last) = last.filter(|last| latest(*last) < until) {
@@ -282,5 +282,7 @@ mod tests {
         accepts(check, &again);
         // The withdrawal may be late if the cluster applied no entries meanwhile.
         accepts(check, &left_at(40_000_000_000));
+        // A leader that merely has nothing to write is no excuse.
+        rejects(check, &silent(left_at(40_000_000_000), 0, 0), "nobody waited");
     }
 }

@@ -1,7 +1,7 @@
 //! Computes the periods in which faults slowed or stopped the cluster. Checkers extend their time
 //! bounds by these periods.
 
-use super::{commit_waits::allowed_stops, facts::Facts};
+use super::{facts::Facts, obstacles};
 use crate::history::{SECOND, Time};
 
 /// Maximum time between two entries that a working leader writes while sessions exist.
@@ -10,43 +10,35 @@ pub(super) const STAMPS: Time = SECOND;
 const LOSS_LASTS: Time = 2 * SECOND;
 
 pub(super) struct Weather {
-    /// Periods longer than `STAMPS` without an applied entry.
+    /// Periods longer than `STAMPS` without an applied entry, as far as an obstacle explains them.
     idle: Vec<(Time, Time)>,
     /// Periods with delayed messages, each with the longest delay.
     late: Vec<(Time, Time, Time)>,
     /// Periods in which messages between servers got lost.
     lossy: Vec<(Time, Time)>,
-    /// Periods in which a leader may have stopped its clock, because its commits stalled.
-    stalled: Vec<(Time, Time)>,
+    /// Periods in which the state's clock may have stood still.
+    stopped: Vec<(Time, Time)>,
 }
 
 impl Weather {
     pub(super) fn of(facts: &Facts<'_>) -> Self {
-        let mut moments: Vec<Time> = facts.applications().map(|(_, at)| at).collect();
-        moments.sort_unstable();
-        moments.push(facts.history.end);
-        let pairs = moments.windows(2).filter(|pair| pair[1].saturating_sub(pair[0]) > STAMPS);
-        let idle = pairs.map(|pair| (pair[0], pair[1])).collect();
         let ends = facts.history.weather.iter().skip(1).map(|next| next.at).chain([facts.history.end]);
         let spans = facts.history.weather.iter().zip(ends);
         let late = spans.clone().filter(|(now, _)| now.late > 0).map(|(now, end)| (now.at, end, now.late)).collect();
         let lossy = spans.filter(|(now, _)| now.lossy).map(|(now, end)| (now.at, end.saturating_add(LOSS_LASTS)));
-        let servers = facts.history.replication.keys();
-        let mut stalled: Vec<_> = servers.flat_map(|server| allowed_stops(facts.history, *server)).collect();
-        stalled.sort_unstable();
-        Self { idle, late, lossy: joined(lossy), stalled: joined(stalled.into_iter()) }
+        Self { idle: idle(facts), late, lossy: joined(lossy), stopped: obstacles::of_clock(facts.history) }
     }
 
-    /// Returns for how long between `from` and `to` a stall may have stopped the lease clock.
-    pub(super) fn stalled(&self, from: Time, to: Time) -> Time {
-        common(&self.stalled, from, to)
+    /// Returns for how long between `from` and `to` obstacles may have prolonged a lease.
+    pub(super) fn hindered(&self, from: Time, to: Time) -> Time {
+        common(&self.stopped, from, to).max(self.idle(from, to))
     }
 
     pub(super) fn is_lossy(&self, from: Time, to: Time) -> bool {
         common(&self.lossy, from, to) > 0
     }
 
-    /// Returns for how long between `from` and `to` the cluster was applying no entries.
+    /// Returns for how long between `from` and `to` the cluster could apply no entries.
     pub(super) fn idle(&self, from: Time, to: Time) -> Time {
         common(&self.idle, from, to)
     }
@@ -57,6 +49,24 @@ impl Weather {
         let late = self.late.iter().filter(|(begin, end, _)| *begin < to && *end > from);
         2 * late.map(|(.., late)| *late).max().unwrap_or_default() + common(&self.lossy, from, to)
     }
+}
+
+fn idle(facts: &Facts<'_>) -> Vec<(Time, Time)> {
+    let history = facts.history;
+    let mut moments: Vec<Time> = facts.applications().map(|(_, at)| at).collect();
+    moments.sort_unstable();
+    moments.push(history.end);
+    let gaps = moments.windows(2).map(|pair| (pair[0], pair[1])).filter(|(from, to)| from + STAMPS < *to);
+    if history.replication.is_empty() {
+        // Real processes give no samples, so a gap is the only sign of an obstacle.
+        return gaps.collect();
+    }
+    // An obstacle also costs the time since the last committed timestamp, and the time in which a
+    // leader takes over.
+    let widen = |(from, to): (Time, Time)| (from.saturating_sub(STAMPS + history.election_timeout), to + STAMPS);
+    let obstacles = joined(obstacles::of_entries(history).into_iter().map(widen));
+    let overlaps = gaps.flat_map(|(from, to)| obstacles.iter().map(move |it| (it.0.max(from), it.1.min(to))));
+    overlaps.filter(|(from, to)| from < to).collect()
 }
 
 /// Merges overlapping spans, which must be in order of their starts.

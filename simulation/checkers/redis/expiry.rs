@@ -27,7 +27,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let until = next.map_or(history.end, |next| replay.log[next.position].at);
             let due = latest(facts, &weather, written.at, until, ttl_ms) - WINDOW;
             let has_expired = next.is_some_and(|next| next.is_expiry);
-            findings.judged_if("redis_expiry: never late", has_expired);
+            let is_mostly_excused = 2 * weather.hindered(written.at, until) >= until.saturating_sub(written.at);
+            findings.judged_if("redis_expiry: never late", has_expired && !is_mostly_excused);
             if until > due {
                 findings.broken(due, format!("{}, and was still there at {}", what(), time(until)));
             }

@@ -4,7 +4,7 @@ use ringfence_core::KeyVersion;
 
 use super::{expiry, linearizable, messages, owners, scripts, tokens};
 use crate::{
-    checkers::hand::{accepts, calls, changes, log, of_log, rejects, version},
+    checkers::hand::{accepts, calls, changes, log, of_log, rejects, silent, version},
     history::{
         Entry, History, MS, Time,
         redis::{Belief, Call, Command, KeyState, Outcome, Reply, Stored, Subscription, Tally, Value},
@@ -139,6 +139,13 @@ fn an_early_or_late_expiry_is_rejected() {
     };
     rejects(expiry::check, &with_clock(|index| index * 200 - 100, 2_600), "expired early");
     rejects(expiry::check, &with_clock(|index| 50 + index * 50, 10_000), "still there");
+}
+
+#[test]
+fn a_leader_that_proposes_no_expiry_has_no_excuse() {
+    let expired_at = |ms| silent(held(&[(ms, None)], vec![]), 100 * MS, ms * MS);
+    accepts(expiry::check, &expired_at(5_100));
+    rejects(expiry::check, &expired_at(9_000), "still there");
 }
 
 #[test]

@@ -34,6 +34,11 @@ fn a_late_notification_of_a_grant_is_rejected() {
 }
 
 #[test]
+fn a_quiet_log_is_no_excuse() {
+    rejects(check, &silent(granted(None, 30), 12 * SECOND, 30 * SECOND), "wasn't told");
+}
+
+#[test]
 fn a_second_claim_of_the_session_is_not_taken_for_the_callers() {
     // A delayed request from an earlier call creates claim 3. The client withdraws that claim at 4
     // s.
