@@ -19,6 +19,8 @@ use crate::{
 
 /// Maximum time for a renewal to be batched, proposed and applied.
 const RENEWAL_MAX: Time = 1_000 * MS;
+/// Maximum time until a server without faults reads a message, which may wait behind a pipeline.
+const READ_MAX: Time = 1_000 * MS;
 /// Maximum time that the cluster needs to recover after a fault is repaired or the voters change.
 const RECOVERY_MAX: Time = 5_000 * MS;
 /// If faults delay messages and syncs by more than this, a server may give up on a renewal.
@@ -50,16 +52,22 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 let is_owed = || is_calm(facts, &weather, sent.at, sent.at + timeout);
                 at < sent.at + lives(sent.thirds) || (at < sent.at + lives(3) && sent.at < at && is_owed())
             };
+            let was_answered = sent.iter().any(|sent| sent.answered.is_some_and(|then| then < at));
+            findings.judged_if("zk_sessions: never early", was_answered);
             if let Some(sent) = sent.iter().filter(|sent| sent.answered.is_some_and(|then| then < at)).find(is_early) {
                 findings.broken(at, format!("session {id} expired too soon after its message of {}", time(sent.at)));
             }
         }
         for (id, (timeout, sent)) in entry.renewed.iter().filter_map(|id| sessions.get_key_value(id)) {
-            // Skip the check while a message is unanswered: that message may reach the server at
-            // any time, and cause a renewal.
-            let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
+            // Under faults, an unanswered message may reach the server at any time, and cause a
+            // renewal. Most clients leave such messages behind, so they excuse nothing before that.
+            let is_before_faults = at < facts.history.calm_until && weather.delay(0, at) <= DELAY_MAX;
+            let read_by = |sent: &Sent| sent.answered.or(is_before_faults.then_some(sent.at + READ_MAX));
+            let heard = sent.iter().filter(|sent| sent.at <= at).map(read_by);
             let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
-            if at > heard + timeout / 3 + RENEWAL_MAX && is_calm(facts, &weather, heard, at) {
+            let is_bound = is_before_faults || is_calm(facts, &weather, heard, at);
+            findings.judged_if("zk_sessions: never late", is_bound);
+            if is_bound && at > heard + timeout / 3 + RENEWAL_MAX {
                 findings
                     .broken(at, format!("session {id} was renewed, but its client is silent since {}", time(heard)));
             }
@@ -78,8 +86,9 @@ fn renewed_in_time(facts: &Facts<'_>, weather: &Weather, session: (u64, Time), s
     let renewals = entries().filter(|(_, entry)| entry.renewed.contains(&id)).map(|(at, _)| at);
     let renewals = Vec::from_iter(renewals.chain(greetings));
     for (at, due) in sent.iter().filter_map(|sent| Some((sent.at, sent.answered? + timeout / 3 + RENEWAL_MAX))) {
-        if due < until && weather.delay(at, due) <= DELAY_MAX && !renewals.iter().any(|then| (at..=due).contains(then))
-        {
+        let is_owed = due < until && weather.delay(at, due) <= DELAY_MAX;
+        findings.judged_if("zk_sessions: renewals", is_owed);
+        if is_owed && !renewals.iter().any(|then| (at..=due).contains(then)) {
             findings.broken(due, format!("session {id} wasn't renewed for its message of {}", time(at)));
         }
     }
