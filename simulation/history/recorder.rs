@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use ringfence_probes::hooks::{Happening, happened};
+
 use super::{
     Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Fault, Health,
     History, Led, Liveness, Log, Mode, Renewed, Seen, Server, Time, Told, Voted, Voters, Wants, Watch, Weather,
@@ -299,6 +301,11 @@ pub struct OpenCall {
 
 impl OpenCall {
     pub fn end(mut self, ended: Ended) {
+        match ended {
+            Ended::Ok(super::Answer::Token { .. }) => happened(Happening::ClientGranted),
+            Ended::Ok(_) | Ended::Refused(_) => happened(Happening::ClientAnswered),
+            Ended::Unknown => {}
+        }
         self.close(ended);
     }
 

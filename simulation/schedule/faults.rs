@@ -409,6 +409,16 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
+    /// The client that has just got an answer pauses.
+    FrozenAfter = "frozen-after" in Moments {
+        /// The duration, as a share of the longest TTL among the client's sessions.
+        ttl_percent: u32,
+    }
+    /// The client that has just got an answer is cut off from all servers.
+    StrandedAfter = "stranded-after" in Moments {
+        /// The duration, as a share of the longest TTL among the client's sessions.
+        ttl_percent: u32,
+    }
     /// The state's memory limit is set just above its present size.
     FullState = "full-state" in Moments {
         /// Bytes by which the state may still grow.

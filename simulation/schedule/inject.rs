@@ -14,7 +14,7 @@ use super::{
     links::{Link, around, between, cut_by},
     target::{Record, Target},
 };
-use crate::history::{Machine, Server};
+use crate::history::{ClientId, Machine, Server};
 
 /// When the `leaderless` fault ends, the leader's links are repaired this much earlier than the
 /// links between followers.
@@ -127,8 +127,19 @@ impl<T: Target> Injection<T> {
             let count = counts.entry(happening).or_default();
             *count += 1;
             for (delay, timed) in triggered.remove(&(happening, *count)).into_iter().flatten() {
-                self.spawn(timed, delay, Some(server));
+                let fault = self.aimed(timed.fault, server as ClientId);
+                self.spawn(Timed { fault, ..timed }, delay, Some(server));
             }
+        }
+    }
+
+    /// Gives a fault that follows a client its victim and its duration.
+    fn aimed(&self, fault: Fault, client: ClientId) -> Fault {
+        let ms = |percent: u32| Ms(self.target.ttl_ms(client) * u64::from(percent) / 100);
+        match fault {
+            Fault::FrozenAfter { ttl_percent } => Fault::Frozen { client, ms: ms(ttl_percent) },
+            Fault::StrandedAfter { ttl_percent } => Fault::Stranded { client, ms: ms(ttl_percent) },
+            other => other,
         }
     }
 

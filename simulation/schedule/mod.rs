@@ -7,6 +7,7 @@
 //! - `intensity`: draws the parameters of a single fault.
 //! - [`limits`]: draws small sizes for buffers, messages, batches, pages and history.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
+//! - `lapses`: faults that strike a client just after an answer.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
 //! - [`text`]: the file format of a schedule.
@@ -30,6 +31,7 @@ pub mod fields;
 pub mod inject;
 mod injection;
 mod intensity;
+mod lapses;
 #[cfg(madsim)]
 pub mod lasting;
 pub mod limits;

@@ -171,6 +171,10 @@ impl Target for SimulatedTarget {
         self.operator.settled()
     }
 
+    fn ttl_ms(&self, client: ClientId) -> u64 {
+        self.world.longest_ttl(client).as_millis() as u64
+    }
+
     fn begins(&self, timed: &Timed, there: Option<Server>) {
         info!(fault = timed.id, there, "{}", timed.fault);
     }

@@ -119,6 +119,7 @@ impl Schedule {
         if self.profile == Profile::Sets && chance.percent(50) {
             self.lost_requeues(faults);
         }
+        self.lapses(faults);
         self.choppy_connections(faults);
         self.halved_changes(faults);
         self.moments(faults);

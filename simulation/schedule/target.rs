@@ -25,6 +25,10 @@ pub trait Target: Send + Sync + Sized + 'static {
     /// Returns the voters whose disks are intact, and the total number of voters. Returns `None` if
     /// the voters are currently unknown.
     fn whole_voters(&self) -> Option<(BTreeSet<Server>, usize)>;
+    /// The longest TTL among a client's sessions.
+    fn ttl_ms(&self, _client: ClientId) -> u64 {
+        0
+    }
     /// Notifies the target that a fault begins.
     fn begins(&self, _fault: &Timed, _there: Option<Server>) {}
 

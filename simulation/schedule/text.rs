@@ -16,7 +16,7 @@ use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Par
 /// Returns all events that can trigger a fault: the common events, and the events that signal rare
 /// situations.
 pub fn happenings() -> impl Iterator<Item = Happening> {
-    HAPPENINGS.iter().copied().chain(super::moments::happenings())
+    HAPPENINGS.iter().copied().chain(super::moments::happenings()).chain(super::lapses::EVENTS.map(|(event, _)| event))
 }
 
 /// Returns an event's name in a schedule file: `VoteWritten` is `vote-written`.

@@ -47,7 +47,14 @@ async fn stand(worker: &mut Worker, election: &str) {
         let session = latch.claim().filter(|claim| claim.token == token).map_or(0, |claim| claim.session);
         stood(worker, election, session, since, Ended::Ok(Answer::Token { token }));
         since = worker.recorder().now();
-        if lead(worker, &latch, election, token, until).await {
+        let steps_down = worker.chance(0.3);
+        let term_ends = if steps_down { until.min(Instant::now() + worker.time(20.0, 1_000.0)) } else { until };
+        let still_leads = lead(worker, &latch, election, token, term_ends).await;
+        if still_leads && steps_down && !worker.stopped() {
+            let action = Action::Release { lock: election.to_owned(), session, token };
+            worker.call(action, latch.step_down(), |()| Answer::Done, |_| Ended::Unknown).await.ok();
+            believe(worker, &latch, election, token);
+        } else if still_leads {
             resign(worker, latch, election, session, token).await;
             return;
         }
@@ -78,7 +85,11 @@ async fn lead(worker: &mut Worker, latch: &LeaderLatch, election: &str, token: u
 }
 
 fn believe(worker: &Worker, latch: &LeaderLatch, election: &str, token: u64) -> bool {
-    let leads = || latch.has_leadership() && latch.token() == Some(token);
+    // An application may rely on any one of these.
+    let leads = || match latch.token().or(latch.claim().map(|claim| claim.token)) {
+        Some(own) => own == token,
+        None => latch.has_leadership(),
+    };
     worker.recorder().belief(worker.me(), election, Mode::Exclusive, token, leads)
 }
 

@@ -168,7 +168,8 @@ async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
 
 fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
     testbed::record_last_renewal(worker.recorder(), guard.session());
-    worker.recorder().belief(worker.me(), &wanted.lock, wanted.mode, guard.token(), || guard.is_valid())
+    let holds = || guard.is_valid() || !guard.remaining().is_zero();
+    worker.recorder().belief(worker.me(), &wanted.lock, wanted.mode, guard.token(), holds)
 }
 
 /// A worker that releases locks by force, as operators do when a program hangs.

@@ -18,6 +18,8 @@ use crate::{
 const PART_BYTES: usize = 220;
 /// The pause between two parts, long enough for a fault to strike between them.
 const PART_GAP: Duration = Duration::from_millis(2);
+/// About the TTL of ZooKeeper's and Redis' clients, which report no renewals.
+const OTHER_TTL: Duration = Duration::from_secs(4);
 
 /// Holds the world weakly, so that the hooks don't keep it alive.
 struct WorldHooks(Weak<Shared>);
@@ -43,9 +45,13 @@ impl WorldHooks {
 impl hooks::World for WorldHooks {
     fn happened(&self, happening: Happening) {
         let Some(world) = self.world() else { return };
-        let Some(Machine::Server(id)) = here() else { return };
-        if happening != Happening::WaitBegun || world.leader() != Some(id) {
-            world.emit(id, happening);
+        match (here(), happening) {
+            (Some(Machine::Client(id)), Happening::ClientAnswered | Happening::ClientGranted) => {
+                world.emit(id.into(), happening);
+            }
+            (Some(Machine::Server(id)), Happening::WaitBegun) if world.leader() == Some(id) => {}
+            (Some(Machine::Server(id)), _) => world.emit(id, happening),
+            _ => {}
         }
     }
 
@@ -136,6 +142,13 @@ impl hooks::World for WorldHooks {
         let Some(world) = self.world() else { return };
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         world.recorder().renewed(session, ttl_ms, sent_ns);
+        if let Some(Machine::Client(client)) = here() {
+            let is_longest = world.inner().leases.get(&client).is_none_or(|(most, end)| ttl >= *most || *end < sent_ns);
+            if is_longest {
+                world.inner().leases.insert(client, (ttl, sent_ns + ttl.as_nanos() as Time));
+            }
+            world.emit(client.into(), Happening::ClientRenewed);
+        }
     }
 
     fn trusted(&self, session: u64, ttl: Duration, sent: Time, length: Duration) {
@@ -189,6 +202,11 @@ impl hooks::World for WorldHooks {
 }
 
 impl World {
+    /// The longest TTL among a client's sessions.
+    pub(crate) fn longest_ttl(&self, client: u32) -> Duration {
+        self.inner().leases.get(&client).map_or(OTHER_TTL, |(ttl, _)| *ttl)
+    }
+
     /// Reports a client's event as if it had happened on the leader, so that a fault can strike the
     /// leader. Does nothing if there is no leader.
     pub(crate) fn emit_on_leader(&self, happening: Happening) {

@@ -50,6 +50,8 @@ pub(super) struct Inner {
     pub(super) states: FirstStates,
     pub(super) redis_keys: RedisKeys,
     pub(super) state_bytes_max: Option<u64>,
+    /// For each client, the longest TTL of its sessions, and when that lease runs out.
+    pub(super) leases: BTreeMap<u32, (Duration, Time)>,
     pub(super) gone: BTreeSet<u64>,
 }
 
@@ -138,6 +140,7 @@ impl World {
             states: FirstStates::default(),
             redis_keys: RedisKeys::default(),
             state_bytes_max: None,
+            leases: BTreeMap::new(),
             gone: BTreeSet::new(),
         };
         let shared = Shared { plan: plan.clone(), handle, recorder, inner: Mutex::new(inner) };
@@ -194,8 +197,8 @@ impl World {
         &self.shared.recorder
     }
 
-    /// Subscribes to the servers' internal events. Each event comes with its time and its server's
-    /// id.
+    /// Subscribes to the internal events. Each event comes with its time, and the id of its server
+    /// or client.
     #[must_use]
     pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, u64, Happening)> {
         let (sender, receiver) = mpsc::unbounded_channel();

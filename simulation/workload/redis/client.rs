@@ -4,7 +4,10 @@
 
 use std::{mem::take, time::Duration};
 
-use ringfence_probes::hit;
+use ringfence_probes::{
+    hit,
+    hooks::{Happening, happened},
+};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -124,6 +127,7 @@ impl Client {
                 Some(reply) => (Outcome::Replied(reply.clone()), Some(reply)),
             };
             recorded.update(|call, now| (call.end, call.outcome) = (now, outcome));
+            happened(Happening::ClientAnswered);
         }
         last
     }

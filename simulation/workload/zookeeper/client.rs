@@ -9,7 +9,11 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use ringfence_probes::{hit, tcp::TcpStream};
+use ringfence_probes::{
+    hit,
+    hooks::{Happening, happened},
+    tcp::TcpStream,
+};
 use ringfence_zookeeper_wire::{
     ConnectRequest, ConnectResponse, FRAME_BYTES_MAX, Reply, Request::Ping, Response, op, take_frame, xid,
 };
@@ -228,6 +232,7 @@ impl Client<'_> {
             }
         };
         hit(marks::REPLIED);
+        happened(Happening::ClientAnswered);
         let zxid = u64::try_from(zxid).unwrap_or_default();
         self.session.last_zxid = self.session.last_zxid.max(zxid);
         Some(Message::Reply { xid, zxid, answer })

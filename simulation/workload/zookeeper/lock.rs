@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use ringfence_probes::hit;
+use ringfence_probes::{
+    hit,
+    hooks::{Happening, happened},
+};
 
 use super::{
     client::{Client, Session},
@@ -57,6 +60,7 @@ async fn step(worker: &mut Worker, client: &mut Client<'_>, attempt: &mut Attemp
     }
     if !std::mem::replace(&mut attempt.has_owned, true) {
         hit(marks::OWNED);
+        happened(Happening::ClientGranted);
         client.record(Message::Owns { path: path.clone(), czxid: stat.czxid, zxid });
     }
     client.listen(worker.time(10.0, 2_000.0), |_| false).await?;

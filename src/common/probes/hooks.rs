@@ -102,6 +102,13 @@ pub enum Happening {
     LockAsked,
     /// A client is about to send several writes at once. The event is attributed to the leader.
     BurstBegun,
+    /// A client got the answer to a call, in any protocol. This event and the next two are
+    /// attributed to that client.
+    ClientAnswered,
+    /// A client got a lock, or won an election.
+    ClientGranted,
+    /// A client got the answer to a renewal.
+    ClientRenewed,
 }
 
 /// The simulation's side of the hooks.
