@@ -2,7 +2,9 @@
 //! is known as swarm testing: many small runs that differ much reach more states than a few long
 //! ones that have a little of everything.
 
-use super::{Family, Fault, Ms, Profile, Schedule, When, Whom, chance::Chance, draw::SECONDS, intensity::Intensity};
+use super::{
+    Family, Fault, Ms, Of, Profile, Schedule, When, Whom, chance::Chance, draw::SECONDS, intensity::Intensity,
+};
 
 /// One seed in this many is long. It shares no factor with the cycle of the profiles, so that each
 /// profile gets long seeds.
@@ -83,19 +85,28 @@ impl Schedule {
             0..3 if is_protocol => {}
             3..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
-            0 if profile == Profile::Default => schedule.laggards(&mut chance, &mut faults),
+            0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
+            0..2 if matches!(profile, Profile::Default | Profile::Storm | Profile::Five | Profile::Sets) => {
+                schedule.laggards(&mut chance, &mut faults)
+            }
             _ => schedule.small_faults(&mut chance, &mut faults),
         }
         schedule.slow_disks(&mut faults);
         schedule.with(faults)
     }
 
-    /// Lets followers catch up by snapshot again and again, while their callers stay connected.
+    /// Lets followers catch up by snapshot again and again, while their callers stay connected. Half
+    /// of these seeds have other faults too, so that snapshots carry changes of leaders and voters.
     fn laggards(&mut self, chance: &mut Chance, faults: &mut Vec<(When, Fault)>) {
         (self.snapshot_entries, self.keep_entries) = (chance.between(4, LAGGARDS_ENTRIES_MAX), 0);
         for at in (QUIET_MS..self.millis() - QUIET_MS).step_by(1_500) {
             let (whom, ms) = (Whom::Follower(chance.within(1..=2)), Ms(chance.between(400, 1_200)));
             faults.push((When::At(at), Fault::Apart { whom, ms }));
+        }
+        if self.profile == Profile::Members || chance.percent(50) {
+            let kept = (self.snapshot_entries, self.keep_entries);
+            self.small_faults(chance, faults);
+            (self.snapshot_entries, self.keep_entries) = kept;
         }
     }
 
@@ -121,6 +132,7 @@ impl Schedule {
         }
         self.lapses(faults);
         self.choppy_connections(faults);
+        self.choppy_links(faults);
         self.halved_changes(faults);
         self.moments(faults);
         match self.profile {
@@ -138,6 +150,15 @@ impl Schedule {
         for at in (QUIET_MS..end).step_by(300) {
             let (whom, ms) = (Whom::Server(chance.between(1, self.servers.into())), Ms(chance.between(20, 200)));
             faults.push((When::At(at), Fault::Broken { whom, permille: 1000, ms }));
+        }
+    }
+
+    /// In some seeds, keeps resetting the links between members, with answers in flight.
+    fn choppy_links(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "choppy links");
+        let end = if chance.percent(25) { self.millis() - QUIET_MS } else { 0 };
+        for at in (QUIET_MS..end).step_by(400) {
+            faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 800, ms: Ms(chance.between(5, 40)) }));
         }
     }
 
