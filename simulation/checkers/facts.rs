@@ -275,7 +275,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns an upper bound for the compacted revision at time `at`, based on the compaction
-    /// calls that had begun by then.
+    /// calls that had begun by then, and on the leader's own compactions.
     pub fn compacted_by(&self, at: Time) -> u64 {
         let calls =
             self.history.calls.iter().filter(|call| call.start <= at && !matches!(call.ended, Ended::Refused(_)));
@@ -283,7 +283,8 @@ impl<'a> Facts<'a> {
             Action::Compact { revision } => Some(revision),
             _ => None,
         });
-        revisions.max().unwrap_or_default()
+        let by_leader = self.history.shortened.iter().filter(|(then, _)| *then <= at).map(|(_, revision)| *revision);
+        revisions.chain(by_leader).max().unwrap_or_default()
     }
 
     /// Returns the sessions that were opened in or after an entry that ended them.

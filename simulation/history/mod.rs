@@ -111,6 +111,8 @@ pub struct History {
     pub coordination: coordination::Coordination,
     /// The effects of each applied log entry, by index.
     pub entries: BTreeMap<u64, Entry>,
+    /// The revisions up to which a history over its size limit was compacted, with their times.
+    pub shortened: Vec<(Time, u64)>,
     /// Each replica's applied entries and installed snapshots, in order of time.
     pub applied: Vec<Applied>,
     /// Indexes of entries, each with a time by which that entry had certainly been applied on some

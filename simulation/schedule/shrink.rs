@@ -35,6 +35,7 @@ impl<'a> Shrink<'a> {
             shrink.faults();
             shrink.weaker();
             shrink.machines();
+            shrink.limits();
             if shrink.best == before || shrink.tried >= shrink.tries_max {
                 return (shrink.best, shrink.tried);
             }
@@ -102,6 +103,16 @@ impl<'a> Shrink<'a> {
             if !smaller {
                 place += 1;
             }
+        }
+    }
+
+    /// Gives each size limit its real value again, if the failure doesn't need a small one.
+    fn limits(&mut self) {
+        self.attempt(Schedule { limits: Default::default(), ..self.best.clone() });
+        for name in self.best.limits.clone().keys() {
+            let mut candidate = self.best.clone();
+            candidate.limits.remove(name);
+            self.attempt(candidate);
         }
     }
 

@@ -162,3 +162,10 @@ fn shrinking_gives_up_in_time() {
     let (_, tried) = Shrink::run(busy(), 20, &mut fails, &mut |_, _| {});
     assert_eq!((tried, runs), (20, 20));
 }
+
+#[test]
+fn shrinking_keeps_only_the_limit_that_matters() {
+    let schedule = Schedule { limits: limits::names().map(|name| (name, 3)).collect(), ..busy() };
+    let (smallest, _) = shrunk(schedule, |schedule| schedule.limits.contains_key("page-bytes"));
+    assert_eq!(smallest.limits, [("page-bytes", 3)].into());
+}

@@ -62,6 +62,9 @@ impl fmt::Display for Schedule {
         for (name, value) in self.numbers() {
             writeln!(f, "{name} {value}")?;
         }
+        for (name, value) in &self.limits {
+            writeln!(f, "{name} {value}")?;
+        }
         self.faults.iter().try_for_each(|timed| writeln!(f, "{timed}"))
     }
 }
@@ -153,7 +156,10 @@ impl Schedule {
             "round_trip_ms" => self.round_trip_ms = number(value)?,
             "kbit_per_s" => self.kbit_per_s = number(value)?,
             "preferred" => self.preferred = number(value)?,
-            _ => return Err(format!("`{name}` is no setting")),
+            _ => match super::limits::names().find(|limit| *limit == name) {
+                Some(limit) => _ = self.limits.insert(limit, number(value)?),
+                None => return Err(format!("`{name}` is no setting")),
+            },
         }
         Ok(())
     }

@@ -15,7 +15,10 @@ use ringfence_probes::{
 use ringfence_replica::{Observer, Replica};
 
 use super::{World, difference, first_states::Replicated};
-use crate::history::{Applied, Entry, Mode, Version, text};
+use crate::{
+    history::{Applied, Entry, Mode, Version, text},
+    schedule::limits::HISTORY_BYTES,
+};
 
 /// A session with less time left than this is about to expire.
 const NEAR_END_MS: u64 = 300;
@@ -92,6 +95,10 @@ impl Observer for ReplicaObserver {
             let (clock_ms, next_deadline_ms) = (Some(stats.clock_ms), stats.next_deadline_ms);
             recorder.entry(index, Entry { clock_ms, alive, remaining_ms, next_deadline_ms, ..news });
             self.world.record_commit(self.server, index);
+            if outcome.compacted.is_some() && self.world.plan().limits.contains_key(HISTORY_BYTES) {
+                let now = recorder.now();
+                recorder.add(|history| history.shortened.push((now, stats.compacted)));
+            }
             if self.world.plan().redis {
                 self.world.inner().redis_keys.follow(recorder, index, outcome, &state);
             }
