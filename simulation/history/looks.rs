@@ -34,3 +34,14 @@ pub fn lock(name: &str, owner: u64, owners: u64, waiting: u64) -> String {
 pub fn session(id: u64, ttl_ms: u64, keys: u64) -> String {
     format!("{id} of {ttl_ms} ms: {keys} keys")
 }
+
+/// A hold that has ended, as the lock history reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PastHold {
+    /// The time of the report.
+    pub at: super::Time,
+    pub lock: String,
+    pub token: u64,
+    pub session: u64,
+    pub has_expired: bool,
+}

@@ -120,6 +120,8 @@ pub struct History {
     pub known: Vec<(u64, Time)>,
     /// The servers' reports of their own state, in order of time.
     pub accounts: Vec<Account>,
+    /// The answers of the lock history.
+    pub past_holds: Vec<Vec<looks::PastHold>>,
     /// The differences between replicas, in order of time.
     pub differences: Vec<Difference>,
     /// The server exits that nobody requested, in order of time.

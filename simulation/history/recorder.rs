@@ -348,6 +348,12 @@ impl<T> Recorded<T> {
 pub struct OpenWatch(Recorded<Watch>);
 
 impl OpenWatch {
+    /// Records that the watcher now waits for its events at this server.
+    #[must_use]
+    pub fn awaited_at(&self, client: ClientId, server: super::Server) -> super::OpenWait {
+        self.0.recorder.wait(client, Some(server), super::Awaited::Events { watch: self.0.index })
+    }
+
     /// Records a message that the watcher received.
     pub fn told(&self, told: Told) {
         self.0.update(|watch, now| watch.told.push((now, told)));

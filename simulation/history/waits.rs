@@ -9,6 +9,8 @@ pub enum Awaited {
     /// The caller waits for each change of an election's leader or of the leader's value.
     /// `observer` identifies the observer, as in [`super::Observed`].
     Leader { election: String, observer: u64 },
+    /// The caller reads the watch at this place in the history, without pauses.
+    Events { watch: usize },
 }
 
 /// A period in which a caller waited for a notification.

@@ -52,6 +52,9 @@ pub enum Request {
     /// Restores the watches of an earlier connection. `zxid` is the newest zxid that the client has
     /// seen.
     SetWatches { zxid: u64, watches: Vec<(WatchKind, String)> },
+    /// The request that this number draws from the rest of the protocol, on nodes of its own. The
+    /// checkers know its place in the pipeline, but not its result.
+    Other(u64),
     /// Ends the session.
     Close,
 }

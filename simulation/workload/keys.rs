@@ -34,6 +34,12 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
                 continue;
             }
         }
+        #[cfg(madsim)]
+        if !numbered && worker.draws_etcd() {
+            super::plain::etcd_keys::write(&mut worker).await;
+            worker.pause().await;
+            continue;
+        }
         let kv = session.as_ref().map_or_else(|| worker.client().kv(), Session::kv);
         known = write(&mut worker, &kv, session.as_ref().map_or(0, Session::id), known).await;
         if let Some((key, _)) = known.clone().filter(|_| worker.chance(0.2)) {
@@ -157,6 +163,11 @@ pub(super) async fn compactor(mut worker: Worker) {
         let behind = draw::count(&mut worker.rng, 1, 300);
         let revision = testbed::forgettable(&worker.common.testbed, worker.seen().saturating_sub(behind));
         if revision == 0 || worker.stopped() {
+            continue;
+        }
+        #[cfg(madsim)]
+        if worker.draws_etcd() {
+            super::plain::etcd_keys::compact(&mut worker, revision).await;
             continue;
         }
         let kv = worker.client().kv();

@@ -17,6 +17,12 @@ use crate::history::{Action, Answer, Ended, Read};
 
 pub(super) async fn reader(mut worker: Worker) {
     while !worker.stopped() {
+        #[cfg(madsim)]
+        if worker.draws_etcd() {
+            super::plain::etcd_keys::read(&mut worker).await;
+            worker.pause().await;
+            continue;
+        }
         let client = if worker.chance(0.6) { worker.any_client() } else { worker.client() };
         let how = match worker.below(10) {
             0..6 => Read::Linearizable,

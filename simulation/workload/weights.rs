@@ -46,6 +46,8 @@ pub struct Weights {
     pub compactors: u64,
     /// The fraction of writers that write within sessions, so that the cluster recognizes retries.
     pub numbered: f64,
+    /// The fraction of reads, writes, watches and observations that use etcd's API.
+    pub by_etcd: f64,
     /// The fraction of waits that are given up.
     pub cancelled: f64,
     /// The fraction of locks and sessions that are abandoned to expire.
@@ -120,6 +122,7 @@ impl Weights {
             ttl_ms_max: log_uniform(rng, 600.0, 10_000.0),
             breakers: some(rng, 0.3, 1, 1),
             commands: if cfg!(madsim) { Commands::draw(rng) } else { Commands::default() },
+            by_etcd: [0.0, 0.2, 0.4, 0.7][rng.random_range(0..4)],
         };
         if weights.lockers + weights.candidates + weights.writers == 0 {
             weights.writers = 4;
@@ -191,6 +194,9 @@ impl Weights {
         for (place, workers) in kinds.into_iter().enumerate() {
             *workers = if place == 0 { count(rng, 3, 5) } else { some(rng, 0.55, 1, 3) };
         }
+        // Watchers change nothing, so they can follow any subject.
+        commands.raw_watchers += u64::from(rng.random_bool(0.5));
+        weights.watchers += u64::from(rng.random_bool(0.3));
         Self { commands, ..weights }
     }
 
@@ -198,8 +204,8 @@ impl Weights {
     #[must_use]
     pub fn without_workers(self) -> Self {
         let Self { is_small, calls_per_second, locks, hold_ms_max, elections, keys, .. } = self;
-        let Self { has_favourite, numbered, cancelled, abandoned, ttl_ms_max, .. } = self;
-        let habits = Self { has_favourite, numbered, cancelled, abandoned, ttl_ms_max, ..Self::default() };
+        let Self { has_favourite, by_etcd, numbered, cancelled, abandoned, ttl_ms_max, .. } = self;
+        let habits = Self { has_favourite, by_etcd, numbered, cancelled, abandoned, ttl_ms_max, ..Self::default() };
         Self { is_small, calls_per_second, locks, hold_ms_max, elections, keys, ..habits }
     }
 

@@ -167,6 +167,12 @@ impl Worker {
         self.rng.random_bool(probability.clamp(0.0, 1.0))
     }
 
+    /// Draws the protocol of the next call: etcd's, or ours.
+    #[cfg(madsim)]
+    pub(super) fn draws_etcd(&mut self) -> bool {
+        self.chance(self.common.weights.by_etcd)
+    }
+
     pub(super) fn below(&mut self, end: usize) -> usize {
         if end == 0 { 0 } else { self.rng.random_range(0..end) }
     }

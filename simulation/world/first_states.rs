@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use ringfence_core::{Outcome, State, query::Memory};
+use ringfence_core::{
+    Outcome, State,
+    query::{Memory, Stats, StatsAnswer},
+};
 
 /// Number of entries for which the first replica's state is kept. A replica that is further behind
 /// gets a snapshot, or is compared by hashes alone.
@@ -33,6 +36,10 @@ impl FirstStates {
     pub(super) fn newest_bytes(&self) -> u64 {
         let memory = self.by_index.values().next_back().and_then(|first| first.state.read(&Memory).ok());
         memory.unwrap_or_default().total()
+    }
+
+    pub(super) fn newest_stats(&self) -> StatsAnswer {
+        self.by_index.values().next_back().and_then(|first| first.state.read(&Stats).ok()).unwrap_or_default()
     }
 
     /// Returns what the first server had at this index. Returns `None` if `own` is the first, or if

@@ -249,6 +249,13 @@ impl World {
         inner.state_bytes_max = spare_bytes.map(|spare_bytes| inner.states.newest_bytes() + spare_bytes);
     }
 
+    /// The newest revision and the compacted one, so that workers can aim at the edges of history.
+    #[must_use]
+    pub fn revisions(&self) -> (u64, u64) {
+        let stats = self.inner().states.newest_stats();
+        (stats.revision, stats.compacted)
+    }
+
     /// A server's disk, with its faults.
     #[must_use]
     pub fn disk(&self, id: u64) -> Option<MemoryDisk> {

@@ -1,5 +1,5 @@
 //! A waiter learns of its grant within a bounded time. Likewise, an election's observer learns of
-//! each new leader or value within a bounded time.
+//! each new leader or value within a bounded time, and a watcher of each event.
 //!
 //! The bounds hold even during faults. A late notification is excused only by a fault in the
 //! caller's machine or network links. If the caller uses only one server, a fault in that server is
@@ -15,7 +15,7 @@ use super::{
     facts::{Claim, Facts, acquired, time},
     weather::Weather,
 };
-use crate::history::{Action, Applied, Awaited, Changed, History, Machine, Observed, Server, Time, Wait};
+use crate::history::{Action, Applied, Awaited, Changed, History, Machine, Observed, Server, Time, Told, Wait, Watch};
 
 const SECOND: Time = 1_000_000_000;
 /// Maximum time from a server applying a change until that server notifies the waiting caller.
@@ -44,6 +44,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let applied = wait.server.and_then(|server| applications.get(&server)).map(Vec::as_slice).unwrap_or_default();
         let late = match &wait.awaited {
             Awaited::Grant { lock, session } => late_grant(facts, &weather, wait, applied, (lock, *session), findings),
+            Awaited::Events { watch } => late_events(facts, wait, applied, &facts.history.watches[*watch], findings),
             Awaited::Leader { election, observer } => {
                 late_leader(facts, wait, applied, (election, *observer), findings)
             }
@@ -134,6 +135,40 @@ fn late_leader(
         let what = || format!("{election}: the observer wasn't told of {value:?}, which revision {revision} has");
         (leader != view.leader || value != view.value).then(|| (end, what()))
     })
+}
+
+/// Returns the end of the first long silence in which the watcher's server had an event for it.
+fn late_events(
+    facts: &Facts<'_>,
+    wait: &Wait,
+    applied: &[&Applied],
+    watch: &Watch,
+    findings: &mut Findings,
+) -> Option<(Time, String)> {
+    let mut received = watch.from.checked_sub(1);
+    let mut since = wait.from;
+    let messages = watch.told.iter().take_while(|(at, _)| *at <= wait.until).map(|(at, told)| match told {
+        Told::Snapshot { revision, .. } | Told::Progress { revision } => (*at, Some(*revision)),
+        Told::Events(events) => (*at, events.last().map(|event| event.revision)),
+        Told::Compacted { .. } | Told::Failed(_) => (*at, None),
+    });
+    for (at, reached) in messages.chain([(wait.until, None)]) {
+        if let Some(received) = received.filter(|_| at > since + NOTICE_MAX) {
+            findings.judged_if("told_in_time: watchers", !is_excused(facts.history, wait, at));
+            let known = applied[..applied.partition_point(|applied| applied.at + NOTICE_MAX < at)].last()?.revision;
+            let newer = &facts.versions[facts.versions.partition_point(|(_, version)| version.revision <= received)..];
+            let mut due = newer.iter().map(|(_, version)| *version).take_while(|version| version.revision <= known);
+            if let Some(event) = due.find(|version| version.key.starts_with(&watch.prefix) && watch.wants.has(version))
+            {
+                return Some((at, format!("the watcher of {} wasn't told of revision {}", event.key, event.revision)));
+            }
+        }
+        if reached > received {
+            received = reached;
+            since = since.max(at);
+        }
+    }
+    None
 }
 
 /// Returns true if a fault affected the caller, its links or its only server between the start of

@@ -13,8 +13,8 @@ use ringfence_proto::v1::{
 use tonic::{Status, transport::Endpoint};
 
 use crate::{
-    history::{Action, Answer, Ended, OpenWatch, Read, Seen, Told, Version, Wants},
-    workload::{draw, worker::Worker},
+    history::{Action, Answer, Ended, OpenWait, OpenWatch, Read, Seen, Told, Version, Wants},
+    workload::{draw, plain::etcd_watches, worker::Worker},
     world,
 };
 
@@ -23,6 +23,9 @@ struct Reading {
     open: OpenWatch,
     /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
+    wants_previous: bool,
+    /// Set from the confirmation of the watch until its end.
+    waiting: Option<OpenWait>,
     over: bool,
 }
 
@@ -34,12 +37,19 @@ type TimedRequests = Vec<(Duration, Request)>;
 
 pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
     while !worker.stopped() {
+        if worker.draws_etcd() {
+            etcd_watches::watch(&mut worker).await;
+            continue;
+        }
         let server = worker.any_server().unwrap_or(1);
         let mut readings = BTreeMap::new();
         let mut asked = TimedRequests::new();
         for id in 1..=draw::count(&mut worker.rng, 1, 3) {
             let (create, open) = create(&mut worker, id);
-            readings.insert(id, Reading { open, snapshot: Vec::new(), over: false });
+            readings.insert(
+                id,
+                Reading { open, snapshot: Vec::new(), wants_previous: create.prev_kv, waiting: None, over: false },
+            );
             asked.push((Duration::ZERO, Request::Create(create)));
         }
         if worker.chance(0.5) {
@@ -48,29 +58,53 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
         if readings.len() > 1 {
             asked.push((worker.time(10.0, 10_000.0), Request::Cancel(WatchCancel { watch_id: 1 })));
         }
-        let life = worker.time(500.0, 30_000.0);
+        let life = worker.time(200.0, 15_000.0);
         worker.stop().or(tokio::time::timeout(life, follow(&worker, server, asked, &mut readings))).await;
-        let pause = worker.time(1.0, 3_000.0);
-        worker.stop().sleep(pause).await;
+        drop(readings);
+        worker.rest(1.0, 3_000.0).await;
+    }
+}
+
+/// What a watch asks for, in either protocol.
+pub(in crate::workload) struct Subject {
+    pub prefix: &'static str,
+    /// The prefix is a whole key, with which no other key begins.
+    pub is_key: bool,
+    pub from: u64,
+    pub wants: Wants,
+}
+
+impl Subject {
+    pub fn draw(worker: &mut Worker) -> Self {
+        let weights = &worker.common.weights;
+        let key = if weights.keys == 1 { "k/1" } else { "k/2" };
+        let busy = match (weights.writers, weights.commands.transactors) {
+            (1.., _) => ["k/", key],
+            (_, 1..) => ["t/", "t/"],
+            _ => ["l/", "e/"],
+        };
+        let prefix = ["", "", "s/", busy[0], busy[0], busy[1]][worker.below(6)];
+        let (newest, compacted) = worker.common.testbed.revisions();
+        let from = match worker.below(6) {
+            0 | 1 => 0,
+            2 => newest + worker.rng.random_range(0..10),
+            3 => (compacted + worker.rng.random_range(0..3)).max(1),
+            _ => newest.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1),
+        };
+        let wants = [Wants::All, Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(5)];
+        Self { prefix, is_key: prefix == key, from, wants }
     }
 }
 
 fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
-    let prefix = ["", "k/", "l/", "t/"][worker.below(4)];
-    let seen = worker.seen();
-    let (from, snapshot) = match worker.below(4) {
-        0 => (0, false),
-        1 => (0, true),
-        2 => (seen + worker.rng.random_range(0..10), false),
-        _ => (seen.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1), false),
-    };
-    let wants = [Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(4)];
+    let Subject { prefix, is_key, from, wants } = Subject::draw(worker);
+    let snapshot = from == 0 && worker.chance(0.5);
     // Sometimes express the prefix as a key range, to test that form too.
     let range_end = Span::end_of_prefix(prefix.as_bytes()).filter(|_| worker.chance(0.3));
     let create = WatchCreate {
         watch_id,
         key: prefix.into(),
-        prefix: range_end.is_none(),
+        prefix: range_end.is_none() && !is_key,
         range_end: range_end.unwrap_or_default(),
         start_revision: from,
         snapshot,
@@ -104,15 +138,15 @@ async fn said(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut
     let mut answers = WatchClient::new(channel).watch(requests).await?.into_inner();
     while let Some(WatchResponse { watch_id, response, .. }) = answers.message().await? {
         if let (Some(reading), Some(response)) = (readings.get_mut(&watch_id), response) {
-            reading.take(worker, response);
+            reading.take(worker, server, response);
         }
     }
     Ok(())
 }
 
 impl Reading {
-    fn take(&mut self, worker: &Worker, response: Response) {
-        let Self { open, snapshot, over } = self;
+    fn take(&mut self, worker: &Worker, server: u64, response: Response) {
+        let Self { open, snapshot, wants_previous, waiting, over } = self;
         match response {
             Response::Snapshot(part) => {
                 snapshot.extend(part.kvs.iter().map(seen));
@@ -121,29 +155,34 @@ impl Reading {
                 }
             }
             Response::Events(told) => {
-                told.events.iter().for_each(|event| before(worker, event));
+                for event in told.events.iter().filter(|_| *wants_previous) {
+                    let Version { key, revision, .. } = version(event);
+                    let creates = event.kv.as_ref().is_some_and(|kv| kv.version == 1);
+                    if event.prev_kv.is_some() || !creates {
+                        record_previous(worker, &key, event.prev_kv.as_ref().map(seen), revision);
+                    }
+                }
                 open.told(Told::Events(told.events.iter().map(version).collect()));
             }
             Response::Progress(told) => open.told(Told::Progress { revision: told.revision }),
             Response::Canceled(end) => {
                 *over = true;
+                *waiting = None;
                 open.told(match end.reason() {
                     Reason::Compacted | Reason::Slow => Told::Compacted { oldest: end.compacted_revision + 1 },
                     reason => Told::Failed(format!("{reason:?}")),
                 });
             }
-            Response::Created(_) => {}
+            Response::Created(_) => *waiting = Some(open.awaited_at(worker.me(), server)),
         }
     }
 }
 
 /// Records an event's previous version as a read at the revision before the event, so that the
 /// checker `reads` verifies it.
-fn before(worker: &Worker, event: &Event) {
-    let (Some(kv), Some(prev)) = (&event.kv, &event.prev_kv) else { return };
-    let found = seen(prev);
-    let action = Action::Get { key: found.key.clone(), read: Read::Stale { min_revision: 0 } };
-    let answer = Answer::Read { found: vec![found], revision: kv.mod_revision - 1 };
+pub(in crate::workload) fn record_previous(worker: &Worker, key: &str, previous: Option<Seen>, revision: u64) {
+    let action = Action::Get { key: key.to_owned(), read: Read::Stale { min_revision: 0 } };
+    let answer = Answer::Read { found: previous.into_iter().collect(), revision: revision - 1 };
     worker.begin(action).end(Ended::Ok(answer));
 }
 

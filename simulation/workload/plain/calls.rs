@@ -16,7 +16,7 @@ use ringfence_etcd_proto::{
 use ringfence_probes::callers::Caller;
 use ringfence_proto::v1::{
     self, cluster_client::ClusterClient, election_client::ElectionClient, lock_client::LockClient,
-    session_client::SessionClient,
+    lock_history_client::LockHistoryClient, session_client::SessionClient,
 };
 use tonic::{
     Request, Response, Status,
@@ -92,11 +92,14 @@ questions! {
     LockClient.release(v1::LockReleaseRequest) -> v1::LockReleaseResponse;
     LockClient.try_acquire(v1::LockTryAcquireRequest) -> v1::LockAcquireResponse;
     LockClient.validate(v1::LockValidateRequest) -> v1::LockValidateResponse;
+    LockHistoryClient.list(v1::LockHistoryRequest) -> v1::LockHistoryResponse;
     SessionClient.close(v1::SessionCloseRequest) -> v1::SessionCloseResponse;
     SessionClient.describe(v1::SessionDescribeRequest) -> v1::SessionDescribeResponse;
     SessionClient.list(v1::SessionListRequest) -> v1::SessionListResponse;
     SessionClient.open(v1::SessionOpenRequest) -> v1::SessionOpenResponse;
     SessionClient.renew_once(v1::SessionRenewRequest) -> v1::SessionRenewResponse;
+    KvClient.compact(etcd::CompactionRequest) -> etcd::CompactionResponse;
+    KvClient.put(etcd::PutRequest) -> etcd::PutResponse;
     KvClient.delete_range(etcd::DeleteRangeRequest) -> etcd::DeleteRangeResponse;
     KvClient.range(etcd::RangeRequest) -> etcd::RangeResponse;
     KvClient.txn(etcd::TxnRequest) -> etcd::TxnResponse;

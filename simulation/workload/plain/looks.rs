@@ -1,8 +1,8 @@
 //! Lists and describes locks, sessions and members page by page, as dashboards and monitors do.
 
 use ringfence_proto::v1::{
-    ClusterStatusRequest, Consistency, LockListRequest, LockSummary, LockValidateRequest, ResponseHeader,
-    SessionDescribeRequest, SessionListRequest,
+    ClusterStatusRequest, Consistency, LockHistoryRequest, LockListRequest, LockSummary, LockValidateRequest,
+    ResponseHeader, SessionDescribeRequest, SessionListRequest,
 };
 use tonic::Status;
 
@@ -10,7 +10,7 @@ use super::calls::GrpcCaller;
 use crate::{
     history::{
         Account, Action, Answer, Ended, Look, Read,
-        looks::{self, MORE},
+        looks::{self, MORE, PastHold},
         text,
     },
     workload::worker::Worker,
@@ -29,6 +29,7 @@ pub(in crate::workload) async fn inspector(mut worker: Worker) {
         };
         match list {
             Some(list) => browse(&mut worker, list).await,
+            None if worker.chance(0.5) => past_holds(&mut worker).await,
             None => members(&mut worker).await,
         }
         worker.pause().await;
@@ -59,6 +60,26 @@ async fn members(worker: &mut Worker) {
         let account = Account { at, server, index, hash: status.state_hash, revision: status.revision };
         worker.recorder().add(|history| history.accounts.push(account));
     }
+}
+
+/// Reads two pages of one lock's history, or of the lost holds of all locks.
+async fn past_holds(worker: &mut Worker) {
+    let name = ["", "l/0", "e/0"][worker.below(3)];
+    let limit = worker.below(6) as u32 + 1;
+    let mut question = LockHistoryRequest { name: name.into(), lost: worker.chance(0.3), limit, ..Default::default() };
+    let mut holds = Vec::new();
+    for _ in 0..2 {
+        let Ok(page) = worker.new_grpc_caller().ask(question.clone()).await else { return };
+        question.before = page.holds.last().cloned();
+        holds.extend(page.holds.into_iter().filter(|hold| !hold.ended.is_empty()).map(|hold| PastHold {
+            at: worker.recorder().now(),
+            lock: text(&hold.name),
+            token: hold.token,
+            session: hold.session_id,
+            has_expired: hold.ended == "expired",
+        }));
+    }
+    worker.recorder().add(|history| history.past_holds.push(holds));
 }
 
 /// A page of a list, or the description of one item.

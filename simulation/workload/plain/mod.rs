@@ -3,6 +3,8 @@
 //! simulated world.
 
 mod calls;
+pub(super) mod etcd_keys;
+pub(super) mod etcd_watches;
 mod holds;
 mod leaders;
 mod lease;

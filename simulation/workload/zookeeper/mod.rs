@@ -7,6 +7,7 @@ mod client;
 mod liveness;
 mod lock;
 pub mod marks;
+mod others;
 mod pipeline;
 mod wire;
 

@@ -1,5 +1,7 @@
 //! A worker that sends bursts of reads, writes and watches without waiting for replies.
 
+use rand::RngExt as _;
+
 use super::client::{Client, GROUP, Session};
 use crate::{
     history::zookeeper::{Change, ReadKind, Request, WatchKind},
@@ -47,7 +49,7 @@ fn child(worker: &mut Worker) -> String {
 
 fn request(worker: &mut Worker) -> Request {
     let (path, watch) = (if worker.chance(0.15) { PARENT.to_owned() } else { child(worker) }, worker.chance(0.5));
-    match worker.below(200) {
+    match worker.below(230) {
         // Add persistent watches only rarely, since they stay active and would hide bugs in
         // one-shot watches.
         0 => Request::AddWatch(WatchKind::Persistent, path),
@@ -63,6 +65,7 @@ fn request(worker: &mut Worker) -> Request {
         119 | 120 => {
             Request::Write(vec![Change::Create { path: format!("{GROUP}/m-"), data: worker.value(), is_queued: true }])
         }
+        200.. => Request::Other(worker.rng.random()),
         _ => Request::Write(changes(worker)),
     }
 }

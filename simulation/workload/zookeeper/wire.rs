@@ -29,6 +29,7 @@ pub(super) fn request(request: Request) -> wire::Request {
                 recursive: paths(WatchKind::Recursive),
             }))
         }
+        Request::Other(number) => super::others::request(number),
         Request::Close => wire::Request::CloseSession,
     }
 }
