@@ -155,12 +155,12 @@ pub(super) fn conditional(done: &ringfence_client::TxnResult) -> Answer {
     }
 }
 
-/// A worker that compacts the history, up to a revision somewhat older than the newest revision
-/// that its client has seen.
+/// A worker that compacts the history, up to the newest revision that its client has seen, or a
+/// somewhat older one.
 pub(super) async fn compactor(mut worker: Worker) {
     while !worker.stopped() {
         worker.rest(300.0, 10_000.0).await;
-        let behind = draw::count(&mut worker.rng, 1, 300);
+        let behind = draw::count(&mut worker.rng, 1, if worker.common.weights.is_small { 20 } else { 300 }) - 1;
         let revision = testbed::forgettable(&worker.common.testbed, worker.seen().saturating_sub(behind));
         if revision == 0 || worker.stopped() {
             continue;

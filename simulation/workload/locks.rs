@@ -15,6 +15,9 @@ use crate::{
     testbed,
 };
 
+/// The election whose leader is released by force, in a world without locks.
+const ELECTION: &str = "e/0";
+
 /// Returns the name of the lock with this number, from 0.
 pub(super) fn name(number: usize) -> String {
     format!("l/{number}")
@@ -160,6 +163,7 @@ async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
             match worker.below(8) {
                 0 | 1 => fenced_put(worker, &wanted.lock, guard.token()).await,
                 2 => write_register(worker, &wanted.lock, guard.token()).await,
+                3 => drop(worker.stop().or(guard.session().renew()).await),
                 _ => {}
             }
         }
@@ -176,7 +180,10 @@ fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
 pub(super) async fn breaker(mut worker: Worker) {
     while !worker.stopped() {
         worker.rest(300.0, 10_000.0).await;
-        let lock = name(worker.below(worker.common.weights.locks.len()));
+        let lock = match (worker.common.weights.candidates, worker.common.weights.lockers) {
+            (1.., 0) => ELECTION.to_owned(),
+            _ => name(worker.below(worker.common.weights.locks.len())),
+        };
         let locks = worker.client().locks();
         let Ok(Some(owner)) = locks.describe(&lock, 1).await.map(|queue| queue.owners.first().cloned()) else {
             continue;

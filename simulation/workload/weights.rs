@@ -183,7 +183,7 @@ impl Weights {
         let kinds = match rng.random_range(0..9) {
             0 => vec![lockers, breakers, describers, lookers, archivists, operators, watchers],
             1 => vec![lockers, claimers, contenders, holders, breakers, operators],
-            2 => vec![candidates, observers, contenders, describers],
+            2 => vec![candidates, observers, contenders, describers, breakers],
             3 => vec![resenders, holders, stragglers, mortals],
             4 => vec![writers, readers, rereaders, compactors, archivists, stragglers],
             5 => vec![rereaders, readers, mortals, stragglers, lookers],
@@ -194,7 +194,8 @@ impl Weights {
         for (place, workers) in kinds.into_iter().enumerate() {
             *workers = if place == 0 { count(rng, 3, 5) } else { some(rng, 0.55, 1, 3) };
         }
-        // Watchers change nothing, so they can follow any subject.
+        // Watchers and compactors wake no waiter, so they can accompany any subject.
+        weights.compactors += u64::from(rng.random_bool(0.3));
         commands.raw_watchers += u64::from(rng.random_bool(0.5));
         weights.watchers += u64::from(rng.random_bool(0.3));
         Self { commands, ..weights }

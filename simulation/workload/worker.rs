@@ -227,8 +227,12 @@ impl Worker {
             Ok(done) => Ended::Ok(answer(done)),
             Err(error) => failed(error),
         };
-        if let Ended::Ok(Answer::Wrote { revision } | Answer::Unchanged { revision } | Answer::Read { revision, .. }) =
-            &ended
+        if let Ended::Ok(
+            Answer::Wrote { revision }
+            | Answer::Unchanged { revision }
+            | Answer::Read { revision, .. }
+            | Answer::Token { token: revision },
+        ) = &ended
         {
             self.saw(*revision);
         }

@@ -14,6 +14,7 @@
 
 pub(super) mod backups;
 pub(super) mod claims;
+pub(super) mod connection_holds;
 pub(super) mod connections;
 pub(super) mod edges;
 pub(super) mod ends;

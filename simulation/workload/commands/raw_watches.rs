@@ -14,7 +14,8 @@ use tonic::{Status, transport::Endpoint};
 
 use crate::{
     history::{Action, Answer, Ended, OpenWait, OpenWatch, Read, Seen, Told, Version, Wants},
-    workload::{draw, plain::etcd_watches, worker::Worker},
+    techniques::Technique,
+    workload::{draw, moments::slow_watches, plain::etcd_watches, worker::Worker},
     world,
 };
 
@@ -39,6 +40,11 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
     while !worker.stopped() {
         if worker.draws_etcd() {
             etcd_watches::watch(&mut worker).await;
+            continue;
+        }
+        if worker.chance(0.2) && worker.common.testbed.plan().allows(Technique::FallingBehind) {
+            slow_watches::watch(&mut worker, 20.0, 1_000.0).await;
+            worker.rest(10.0, 100.0).await;
             continue;
         }
         let server = worker.any_server().unwrap_or(1);
@@ -88,7 +94,7 @@ impl Subject {
         let from = match worker.below(6) {
             0 | 1 => 0,
             2 => newest + worker.rng.random_range(0..10),
-            3 => (compacted + worker.rng.random_range(0..3)).max(1),
+            3 | 4 if compacted > 0 => compacted + worker.rng.random_range(0..2),
             _ => newest.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1),
         };
         let wants = [Wants::All, Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(5)];

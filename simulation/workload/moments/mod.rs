@@ -7,7 +7,7 @@ mod bursts;
 mod last_renewals;
 mod numbered_writes;
 mod oldest_revision;
-mod slow_watches;
+pub(super) mod slow_watches;
 mod wide_revisions;
 
 use std::time::Duration;

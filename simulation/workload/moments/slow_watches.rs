@@ -18,17 +18,22 @@ use crate::{
     workload::worker::Worker,
 };
 
-const PAUSES: usize = 3;
+const PAUSES: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(100.0, 1_000.0).await {
-        let Some(follower) = worker.any_follower() else { continue };
-        let pauses = [(); PAUSES].map(|()| worker.time(1_000.0, 6_000.0));
-        let (recorder, me) = (worker.recorder().clone(), worker.me());
-        let asked = worker.common.testbed.ask(follower, move |service| follow(service, recorder.clone(), me, pauses));
-        worker.stop().or(tokio::time::timeout(PATIENCE, asked)).await;
+        watch(&mut worker, 1_000.0, 6_000.0).await;
     }
+}
+
+/// Reads one watch at a follower, with pauses between these bounds.
+pub(in crate::workload) async fn watch(worker: &mut Worker, low_ms: f64, high_ms: f64) {
+    let Some(follower) = worker.any_follower() else { return };
+    let pauses = [(); PAUSES].map(|()| worker.time(low_ms, high_ms));
+    let (recorder, me) = (worker.recorder().clone(), worker.me());
+    let asked = worker.common.testbed.ask(follower, move |service| follow(service, recorder.clone(), me, pauses));
+    worker.stop().or(tokio::time::timeout(PATIENCE, asked)).await;
 }
 
 async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Duration; PAUSES]) {

@@ -43,7 +43,7 @@ pub(in crate::workload) async fn watch(worker: &mut Worker) {
     let ids = 1..=draw::count(&mut worker.rng, 1, 3).cast_signed();
     let mut readings: BTreeMap<i64, Reading> = ids.map(|id| (id, Reading::draw(worker, id))).collect();
     for _ in 0..=worker.below(4) {
-        let life = worker.time(200.0, 8_000.0);
+        let life = worker.time(200.0, 30_000.0);
         worker.stop().or(timeout(life, follow(worker, &mut readings))).await;
         for reading in readings.values_mut() {
             reading.events.clear();

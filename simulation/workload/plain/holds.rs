@@ -35,6 +35,11 @@ pub(in crate::workload) async fn holder(mut worker: Worker) {
     while !worker.stopped() {
         let name = locks::name(worker.below(worker.common.weights.locks.len()));
         let ttl_ms = worker.time(600.0, 3_000.0).as_millis() as u64;
+        if worker.chance(0.2) {
+            crate::workload::commands::connection_holds::hold(&mut worker, name, ttl_ms).await;
+            worker.pause().await;
+            continue;
+        }
         let request = LockHoldRequest { name, holder_id: random_session_id().0, ttl_ms, ..Default::default() };
         let (recorder, me, lease) = (worker.recorder().clone(), worker.me(), Lease::default());
         let believe = async {

@@ -1,7 +1,7 @@
 //! Runs transactions through our own client, over both of its transports: links and gRPC.
 
 use ringfence_client::{
-    Compare, DeleteOptions, GetOptions, KeyValue, Op, OpResult, PutOptions, RangeResult, SortBy, Txn, TxnResult,
+    Compare, DeleteOptions, GetOptions, KeyValue, Kv, Op, OpResult, PutOptions, RangeResult, SortBy, Txn, TxnResult,
 };
 use ringfence_core::{
     self as core, KeyVersion, OpReply, Relation, SessionId, Span, Target, TxnReply,
@@ -22,8 +22,8 @@ pub(super) async fn read(worker: &mut Worker, range: Range) -> CallResult<TxnRep
     Ok(TxnReply { succeeded: true, revision, results: vec![OpReply::Range(page(found))] })
 }
 
-pub(super) async fn ask(worker: &mut Worker, txn: core::Txn) -> CallResult<TxnReply> {
-    let done = worker.client().kv().txn(asked(txn)).await;
+pub(super) async fn ask(kv: &Kv, txn: core::Txn) -> CallResult<TxnReply> {
+    let done = kv.txn(asked(txn)).await;
     done.map_err(|error| ended::write(&error)).and_then(|done| answered(done).ok_or(Ended::Unknown))
 }
 

@@ -29,7 +29,7 @@ pub(in crate::workload) async fn transactor(mut worker: Worker) {
             }
             session = worker.open_session().await;
         }
-        let session = session.as_ref().filter(|session| session.is_valid()).map(Session::id);
+        let session = session.as_ref().filter(|session| session.is_valid());
         one(&mut worker, session, &mut known).await;
         worker.pause().await;
     }
@@ -38,11 +38,11 @@ pub(in crate::workload) async fn transactor(mut worker: Worker) {
     }
 }
 
-async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Bytes, KeyVersion>) {
+async fn one(worker: &mut Worker, session: Option<&Session>, known: &mut BTreeMap<Bytes, KeyVersion>) {
     let (way, reads) = ([Way::Service, Way::Client, Way::Etcd][worker.below(3)], worker.chance(0.15));
     // Sometimes make a plain read. It is recorded as a transaction with only that read.
     let alone = way == Way::Client && worker.chance(0.3);
-    let mut drawing = Drawing::new(worker, way, session.map(SessionId), known, reads);
+    let mut drawing = Drawing::new(worker, way, session.map(|session| SessionId(session.id())), known, reads);
     let range = alone.then(|| drawing.range());
     let txn = match &range {
         Some(range) => Txn { then: vec![Op::Range(range.clone())], ..Txn::default() },
@@ -52,7 +52,10 @@ async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Byt
     let reply = match (way, range) {
         (_, Some(range)) => by_client::read(worker, range).await,
         (Way::Service, _) => by_service(worker, txn, reads).await,
-        (Way::Client, _) => by_client::ask(worker, txn).await,
+        (Way::Client, _) => {
+            let numbered = session.filter(|_| worker.chance(0.5));
+            by_client::ask(&numbered.map_or_else(|| worker.client().kv(), Session::kv), txn).await
+        }
         (Way::Etcd, _) => by_etcd::ask(worker, txn).await,
     };
     open.end(match reply {
