@@ -11,6 +11,7 @@ mod measure;
 mod plants;
 mod rooms;
 mod tree;
+mod tunables;
 
 use tree::{Source, root, sources};
 
