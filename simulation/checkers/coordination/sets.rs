@@ -27,8 +27,9 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(end, format!("{}, and got the tokens {:?}: {why}", what(), set.tokens));
         }
         let waited = |(from, until): &(Time, Time)| until.saturating_sub(set.start.max(*from));
-        let has_time =
-            coordination.calm.is_some_and(|calm| waited(&calm) > WAIT_MAX && set.end.is_none_or(|end| end > calm.0));
+        let has_time = coordination
+            .calm
+            .is_some_and(|calm| waited(&calm) > WAIT_MAX && set.end.map_or(set.is_left_waiting, |end| end > calm.0));
         findings.judged_if("sets: waits", has_time);
         if let Some((_, until)) = coordination.calm.filter(|calm| set.is_left_waiting && waited(calm) > WAIT_MAX) {
             findings.broken(until, format!("{}, and still waits after the faults", what()));
