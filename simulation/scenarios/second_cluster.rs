@@ -31,7 +31,11 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let (holder, guard) = world.on_client(HOLDER, hold).await?;
     until_true("the instance id on all servers", || world.all_know_instance()).await?;
 
-    world.recorder().fault("twin", format!("twin whom={twin}"), true);
+    world.recorder().fault(
+        "twin",
+        format!("A second cluster of the same name takes the address of server {twin}"),
+        true,
+    );
     world.found_twin(twin, || false).await;
     let leader = world.on_client(ABOVE, agreed(others.clone(), twin)).await?;
     let terms = || world.recorder().read(|history| history.leaders.len());

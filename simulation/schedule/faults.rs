@@ -58,7 +58,7 @@ impl Family {
 /// Generates the enum, its names and its text format from one list.
 macro_rules! faults {
     ($(
-        $(#[$doc:meta])*
+        $(#[doc = $doc:literal])*
         $fault:ident = $name:literal in $family:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }
     )*) => {
         /// A fault. Fields with these names mean the same in every variant:
@@ -70,11 +70,20 @@ macro_rules! faults {
         /// - `permille`: the share of messages affected, in thousandths.
         /// - `kept`: the part of the unsynced writes that survives.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Fault { $($(#[$doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
+        pub enum Fault { $($(#[doc = $doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
 
         impl Fault {
             /// The name and family of each kind of fault.
             pub const KINDS: &[(&str, Family)] = &[$(($name, Family::$family),)*];
+
+            /// Describes a kind of fault with the first sentence of its documentation.
+            #[must_use]
+            pub fn about(kind: &str) -> Option<&'static str> {
+                match kind {
+                    $($name => concat!($($doc),*).trim_start().split('.').next(),)*
+                    _ => None,
+                }
+            }
 
             #[must_use]
             pub fn kind(&self) -> &'static str {
@@ -133,8 +142,21 @@ impl Fault {
 /// The unparsed fields of a fault.
 pub(super) struct Parts<'a>(pub Vec<(&'a str, &'a str)>);
 
-impl Parts<'_> {
-    fn take<T: Field>(&mut self, name: &str) -> Result<T, String> {
+impl<'a> Parts<'a> {
+    /// Splits `KIND NAME=VALUE …` into the kind and the fields.
+    pub(super) fn split(text: &'a str) -> Result<(&'a str, Self), String> {
+        let mut words = text.split_whitespace();
+        let kind = words.next().ok_or("no fault")?;
+        let parts = words.map(|word| word.split_once('=').ok_or_else(|| format!("`{word}` is not NAME=VALUE")));
+        Ok((kind, Self(parts.collect::<Result<_, _>>()?)))
+    }
+
+    /// Fails if a field is left over.
+    pub(super) fn finish(self, kind: &str) -> Result<(), String> {
+        self.0.first().map_or(Ok(()), |(name, _)| Err(format!("{kind} has no `{name}`")))
+    }
+
+    pub(super) fn take<T: Field>(&mut self, name: &str) -> Result<T, String> {
         let place = self.0.iter().position(|(found, _)| *found == name);
         let (_, word) = self.0.remove(place.ok_or_else(|| format!("no `{name}=`"))?);
         T::read(word).map_err(|why| format!("{name}: {why}"))
@@ -142,8 +164,7 @@ impl Parts<'_> {
 }
 
 faults! {
-    /// A server is cut off in both directions from all other servers, and from all clients except
-    /// `clients`.
+    /// A server is cut off in both directions, alone or with some clients.
     Alone = "alone" in Network {
         whom: Whom,
         /// The clients that are cut off together with the server, and can reach only that server.
@@ -166,8 +187,7 @@ faults! {
         clients: Vec<u32>,
         ms: Ms,
     }
-    /// The servers split into two halves that can't reach each other, except for one server that
-    /// still reaches both halves.
+    /// The servers split into two halves, and only one server reaches both.
     Bridge = "bridge" in Network {
         middle: Whom,
         ms: Ms,

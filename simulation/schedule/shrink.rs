@@ -31,6 +31,7 @@ impl<'a> Shrink<'a> {
         let mut shrink = Shrink { best: failing, tried: 0, tries_max, fails, on_progress };
         loop {
             let before = shrink.best.clone();
+            shrink.ending();
             shrink.seconds();
             shrink.faults();
             shrink.weaker();
@@ -53,6 +54,15 @@ impl<'a> Shrink<'a> {
             (self.on_progress)(self.tried, &self.best);
         }
         fails
+    }
+
+    /// Reduces the lasting faults, if the schedule has them written out.
+    fn ending(&mut self) {
+        while let Some(smaller) = self.best.ending.as_ref().map(|ending| ending.smaller()) {
+            if !smaller.into_iter().any(|ending| self.attempt(Schedule { ending: Some(ending), ..self.best.clone() })) {
+                return;
+            }
+        }
     }
 
     fn seconds(&mut self) {

@@ -6,6 +6,8 @@
 //! 1 at 1250 kill whom=leader kept=nothing down_ms=800
 //! 2 on entries-written 3 after 0 alone whom=there clients=none ms=2000
 //! ```
+//!
+//! Lines that begin with `lasting` describe the [ending](super::ending).
 
 use std::{fmt, str::FromStr};
 
@@ -56,13 +58,22 @@ impl fmt::Display for Timed {
     }
 }
 
+/// With `{:#}`, a comment above each fault describes it.
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "profile {}", self.profile.name())?;
         for (name, value) in self.numbers() {
             writeln!(f, "{name} {value}")?;
         }
-        self.faults.iter().try_for_each(|timed| writeln!(f, "{timed}"))
+        let timed = self.faults.iter().map(|timed| (timed.to_string(), timed.fault.sentence(|_| None)));
+        let lasting = self.ending.iter().flat_map(|ending| ending.lines());
+        for (line, sentence) in timed.chain(lasting.map(|(line, sentence)| (format!("lasting {line}"), sentence))) {
+            if f.alternate() {
+                writeln!(f, "# {sentence}.")?;
+            }
+            writeln!(f, "{line}")?;
+        }
+        Ok(())
     }
 }
 
@@ -87,15 +98,9 @@ impl FromStr for Fault {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut words = text.split_whitespace();
-        let kind = words.next().ok_or("no fault")?;
-        let parts = words.map(|word| word.split_once('=').ok_or_else(|| format!("`{word}` is not NAME=VALUE")));
-        let mut parts = Parts(parts.collect::<Result<_, _>>()?);
+        let (kind, mut parts) = Parts::split(text)?;
         let fault = Fault::from_parts(kind, &mut parts)?;
-        match parts.0.first() {
-            Some((name, _)) => Err(format!("{kind} has no `{name}`")),
-            None => Ok(fault),
-        }
+        parts.finish(kind).map(|()| fault)
     }
 }
 
@@ -138,6 +143,7 @@ impl Schedule {
         let value = value.trim();
         match name {
             "profile" => self.profile = value.parse()?,
+            "lasting" => self.ending.get_or_insert_default().read(value)?,
             "seed" => self.seed = number(value)?,
             "servers" => self.servers = number(value)?,
             "level" => self.level = number(value)?,
