@@ -28,7 +28,10 @@ const TARGETS: [&str; 2] = ["ringfence", "openraft"];
 /// Where the trace's lines are written. They are hashed in any case.
 pub enum To {
     Nowhere,
-    Stderr,
+    Stderr {
+        /// Leaves out openraft's lines, except its warnings and errors.
+        hides_openraft: bool,
+    },
     File(Mutex<BufWriter<File>>),
 }
 
@@ -99,13 +102,18 @@ impl Trace {
     }
 
     pub fn add(&self, line: &str) {
+        self.write(line, false);
+    }
+
+    fn write(&self, line: &str, is_openrafts_detail: bool) {
         let mut inner = self.inner();
         inner.lines += 1;
         inner.hash.update(line.as_bytes());
         inner.hash.update(b"\n");
         match &*self.to {
             To::Nowhere => {}
-            To::Stderr => eprintln!("{line}"),
+            To::Stderr { hides_openraft: true } if is_openrafts_detail => {}
+            To::Stderr { .. } => eprintln!("{line}"),
             // Ignore a failed write. The user will notice that the file is truncated.
             To::File(file) => _ = writeln!(file.lock().unwrap_or_else(PoisonError::into_inner), "{line}"),
         }
@@ -144,7 +152,7 @@ impl Subscriber for Trace {
         if time.is_some() && *event.metadata().level() <= Level::WARN {
             self.complain(elapsed, &line[begin..]);
         }
-        self.add(&line);
+        self.write(&line, event.metadata().target().starts_with("openraft") && *event.metadata().level() > Level::WARN);
         self.inner().last = (elapsed, line);
     }
 
