@@ -31,7 +31,7 @@ use crate::{
     checkers::{self, Broken, NO_PANIC, Verdict},
     history::{Fault, History, Liveness, Recorder, Time},
     report::{Figures, Run},
-    schedule::{Injector, Profile, Schedule, lasting, operator::Operator, simulated::SimulatedTarget},
+    schedule::{Ending, Injector, Profile, Schedule, lasting, operator::Operator, simulated::SimulatedTarget},
     techniques::Technique,
     trace::{To, Trace},
     workload::{self, Stop, Weights, Workers, patterns::Fleet},
@@ -68,6 +68,8 @@ pub struct Options {
     pub schedule: Option<Schedule>,
     /// Prints the trace to standard error.
     pub print: bool,
+    /// Leaves openraft's lines out of the printed trace, except its warnings.
+    pub hides_openraft: bool,
     /// Writes the trace to this file.
     pub trace_to: Option<PathBuf>,
     /// Includes all debug messages in the trace. Setting `print` or `trace_to` also enables this.
@@ -77,8 +79,9 @@ pub struct Options {
 /// The result of running a seed.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The complete schedule of faults.
     pub schedule: Schedule,
+    /// The lasting faults that the run has injected.
+    pub ending: Ending,
     pub history: History,
     /// The checkers' findings, plus failures that need no checker: a panic, a stuck world, or an
     /// operation that didn't work.
@@ -152,6 +155,7 @@ fn await_end(ended: &mpsc::Receiver<Outcome>, trace: &Trace) -> Result<Outcome, 
 fn nothing(schedule: Schedule, why: &str) -> Outcome {
     let broken = vec![Broken { checker: NO_PANIC, at: 0, what: why.to_owned() }];
     Outcome {
+        ending: Ending::default(),
         schedule,
         history: History::default(),
         verdict: Verdict { broken, ..Verdict::default() },
@@ -215,7 +219,7 @@ fn capture_panics() {
 
 fn trace(options: &Options) -> Trace {
     let to = match &options.trace_to {
-        _ if options.print => To::Stderr,
+        _ if options.print => To::Stderr { hides_openraft: options.hides_openraft },
         Some(path) => File::create(path).map_or(To::Nowhere, |file| To::File(Mutex::new(BufWriter::new(file)))),
         None => To::Nowhere,
     };
@@ -227,6 +231,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     bugs::switch(options.bug);
     drop(marks::take());
     let (world_recorder, limit) = (recorder.clone(), STUCK_AFTER + Duration::from_secs(schedule.seconds.into()));
+    let finale = lasting::Finale::new(schedule);
     let ended = tracing::subscriber::with_default(trace.clone(), || {
         panic::catch_unwind(AssertUnwindSafe(|| {
             // Not owned by the world: its tasks refer to it, so it may never be dropped.
@@ -236,7 +241,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.set_time_limit(limit);
             // sled starts system threads, which madsim refuses by default.
             runtime.set_allow_system_thread(directory.is_some());
-            seeded::block_on(&runtime, simulate(schedule, &plan, world_recorder))
+            seeded::block_on(&runtime, simulate(schedule, &plan, &finale, world_recorder))
         }))
     });
     // After a panic the world hasn't returned its history, so take the history from the recorder.
@@ -268,6 +273,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     verdict.broken.sort_by_key(Broken::rank);
     Outcome {
         schedule: schedule.clone(),
+        ending: finale.injected(),
         verdict,
         trace: trace.hash(),
         lines: trace.lines(),
@@ -340,7 +346,12 @@ enum Clients {
 }
 
 /// Runs a world to its end. Returns its history, and the violations that the history can't show.
-async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (History, Vec<Broken>) {
+async fn simulate(
+    schedule: &Schedule,
+    plan: &Plan,
+    finale: &lasting::Finale<'_>,
+    recorder: Recorder,
+) -> (History, Vec<Broken>) {
     let world = World::start(plan, recorder);
     let stop = Stop::new();
     let faults = Injector::start(Arc::new(SimulatedTarget::new(&world)), schedule);
@@ -362,14 +373,14 @@ async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (Hist
     let core = match schedule.profile {
         // A bare majority couldn't work if it included a member whose state has diverged.
         Profile::Lies => None,
-        _ if !schedule.has_long_ending() => lasting::mend_all(&world, &faults).await,
+        _ if !finale.has_core() => lasting::mend_all(&world, &faults).await,
         _ => {
-            let core = lasting::mend_core(&world, &faults).await;
+            let core = finale.mend_core(&world, &faults).await;
             if core.is_some() {
                 info!(?core, "a majority is mended");
                 unless_done(world.on_client(1, availability::check(world.clone())).await);
                 faults.mend_all().await;
-                if let Some(voters) = lasting::voters_for_slow_snapshot(&world, &faults) {
+                if let Some(voters) = finale.voters_for_slow_snapshot(&world, &faults) {
                     unless_done(crate::slow_snapshot::check(&world, voters).await);
                 }
             }

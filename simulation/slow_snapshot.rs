@@ -13,6 +13,7 @@ use tracing::info;
 
 use crate::{
     availability::serves,
+    schedule::Lasting,
     world::{Kept, World, endpoint, until},
 };
 
@@ -55,7 +56,7 @@ pub async fn check(world: &World, mut voters: Vec<u64>) -> Result<(), String> {
 
 fn kill(world: &World, id: u64) {
     let is_effective = world.kill(id, Kept::Nothing);
-    world.recorder().fault("lasting-kill", format!("lasting-kill whom={id}"), is_effective);
+    world.recorder().fault("lasting-kill", Lasting::Kill(id).sentence(), is_effective);
 }
 
 /// Writes until these servers have purged all entries that exist now.

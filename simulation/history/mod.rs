@@ -46,9 +46,18 @@ pub struct Fault {
     pub at: Time,
     /// The fault's kind, such as `kill`.
     pub kind: &'static str,
+    /// A sentence for the reports.
     pub what: String,
     /// False if the fault changed nothing, such as a kill of a server that was down.
     pub effective: bool,
+}
+
+/// A step of a scenario's story, which the time line shows beside a machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caption {
+    pub at: Time,
+    pub machine: Machine,
+    pub text: String,
 }
 
 /// An operation that had to succeed after the faults ended. The run tries one operation of each
@@ -149,6 +158,10 @@ pub struct History {
     pub voters: Vec<Voters>,
     /// The injected faults, in order of time.
     pub faults: Vec<Fault>,
+    /// The steps of a scenario's story, in order of time.
+    pub captions: Vec<Caption>,
+    /// The client that opened or first renewed each session. Only the reports read it.
+    pub session_clients: BTreeMap<u64, ClientId>,
     /// The conditions of machines and links, in order of time. A server counts as down until it is
     /// recorded as up.
     pub conditions: Vec<Changed>,

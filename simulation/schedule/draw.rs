@@ -58,6 +58,7 @@ impl Schedule {
             kbit_per_s: 0,
             preferred: 0,
             faults: Vec::new(),
+            ending: None,
         }
     }
 

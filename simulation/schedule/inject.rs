@@ -169,8 +169,7 @@ impl<T: Target> Injection<T> {
             return;
         }
         self.target.begins(&timed, there);
-        let place = there.map(|there| format!(", there: {there}")).unwrap_or_default();
-        let what = format!("{} (fault {}{place})", timed.fault, timed.id);
+        let what = format!("{} (fault {})", timed.fault.sentence(|whom| self.server(whom, there)), timed.id);
         let record = Record { recorder: self.target.recorder().clone(), kind: timed.fault.kind(), what };
         match &timed.fault {
             Fault::Late { ms, .. }

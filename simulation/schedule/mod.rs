@@ -9,6 +9,8 @@
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
 //! - [`text`]: the file format of a schedule.
+//! - `sentences`: describes faults for the reports.
+//! - [`ending`]: the lasting faults that follow the timed ones.
 //! - [`shrink`]: finds the smallest schedule that still fails.
 //! - [`inject`]: injects each fault into a [`target`] at the scheduled time.
 //! - `lasting`: repairs one majority, and makes the other faults permanent.
@@ -24,6 +26,7 @@
 mod chance;
 pub mod damage;
 pub mod draw;
+pub mod ending;
 pub mod faults;
 pub mod fields;
 pub mod inject;
@@ -37,6 +40,7 @@ mod moments;
 #[cfg(madsim)]
 pub mod operator;
 pub mod profiles;
+mod sentences;
 pub mod shrink;
 #[cfg(madsim)]
 pub mod simulated;
@@ -48,6 +52,7 @@ pub mod text;
 #[cfg(test)]
 mod tests;
 
+pub use ending::{Ending, Lasting};
 pub use faults::{Family, Fault};
 pub use fields::{Kept, Ms, Of, Whom};
 pub use inject::Injector;
@@ -114,4 +119,6 @@ pub struct Schedule {
     pub preferred: u64,
     /// The faults, in order of their numbers.
     pub faults: Vec<Timed>,
+    /// The lasting faults. If `None`, the run draws them from the seed.
+    pub ending: Option<Ending>,
 }

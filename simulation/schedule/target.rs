@@ -111,7 +111,7 @@ impl Record {
 
     /// Records that the fault is over, and how many messages it affected.
     pub(super) fn affected(self, messages: u64) {
-        let what = format!("{} ({messages} messages affected)", self.what);
+        let what = format!("{}. It ends now, and has hit {messages} messages", self.what);
         self.recorder.fault(self.kind, what, messages > 0);
     }
 }

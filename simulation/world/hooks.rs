@@ -131,6 +131,9 @@ impl hooks::World for WorldHooks {
         let Some(world) = self.world() else { return };
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         world.recorder().renewed(session, ttl_ms, sent_ns);
+        if let Some(Machine::Client(client)) = here() {
+            world.recorder().add(|history| _ = history.session_clients.entry(session).or_insert(client));
+        }
     }
 
     fn trusted(&self, session: u64, ttl: Duration, sent: Time, length: Duration) {
