@@ -87,11 +87,10 @@ impl Events {
     }
 
     fn faults(&mut self, history: &History) {
-        for fault in &history.faults {
+        // Nearly every world has drifting clocks.
+        for fault in history.faults.iter().filter(|fault| fault.kind != "clock") {
             let none = if fault.effective { "" } else { " (without effect)" };
-            // Don't repeat the fault's kind if its description already begins with it.
-            let what = fault.what.strip_prefix(fault.kind).unwrap_or(&fault.what).trim_start();
-            self.add(fault.at, Lane::World, format!("{} {what}{none}", fault.kind));
+            self.add(fault.at, Lane::World, format!("{}{none}", fault.what));
         }
     }
 

@@ -41,7 +41,7 @@ pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &s
     }
     let options = if options.is_empty() { String::new() } else { format!(" {options}") };
     text.push_str(&format!("\nRun it again:              scripts/simulate --seed {seed}{options}\n"));
-    text.push_str(&format!("With the full trace:       scripts/simulate --seed {seed}{options} --trace\n"));
+    text.push_str(&format!("With its trace:            scripts/simulate --seed {seed}{options} --trace ringfence\n"));
     text.push_str(&format!("Find the fewest faults:    scripts/simulate --shrink {seed}{options}\n"));
     text
 }
@@ -141,7 +141,8 @@ fn around(history: &History, first: &Broken) -> String {
         // Don't list each repaired link. The end of the fault already implies which links were
         // repaired.
         let what = if event.text.starts_with("mended ") { "links mended" } else { &event.text };
-        text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what, WIDTH)));
+        let what = if event.lane == Lane::World { what.to_owned() } else { shortened(what, WIDTH) };
+        text.push_str(&format!("  {:10.6}  {place:8}  {what}\n", seconds(event.at)));
     }
     text
 }
@@ -165,9 +166,8 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     let about = |word: &str| subjects.iter().any(|subject| word.strip_prefix(subject).is_some_and(is_below));
     let names_one = || words(&event.text).any(about);
     match event.lane {
-        // Skip events about cut links, since the fault that cut them is already listed. Also skip
-        // clock drift, which nearly every world has.
-        Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
+        // Skip events about cut links, since the fault that cut them is already listed.
+        Lane::World => !event.text.starts_with("cut "),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),
     }
@@ -212,14 +212,14 @@ mod tests {
         let text = failure_text(&history, 42, &sample::verdict(), "");
         let down = "  1: down since 4.000 s, ended by itself: its snapshot is damaged, cut to 2 3, cut from 2 3\n";
         assert!(text.contains(down), "{text}");
-        assert!(text.contains("  2: up since 0.000 s, leads in term 0, cut to 1, cut from 1\n"), "{text}");
+        assert!(text.contains("  2: up since 0.000 s, leads in term 2, cut to 1, cut from 1\n"), "{text}");
     }
 
     #[test]
     fn later_events_follow_the_violation() {
         let text = failure_text(&sample::history(), 42, &sample::verdict(), "");
         let place = |wanted: &str| text.find(wanted).unwrap_or_else(|| panic!("{wanted}: {text}"));
-        assert!(place("faults    kill server 1") < place("▲ broken"));
+        assert!(place("faults    Server 1 loses power") < place("▲ broken"));
         assert!(place("▲ broken") < place("links mended"));
     }
 

@@ -7,10 +7,15 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{seconds, words};
+use super::{
+    other_calls::{self, End},
+    partitioned::Partitioned,
+    seconds, words,
+};
 use crate::{
-    checkers::Verdict,
+    checkers::{self, Verdict},
     history::{Action, Ended, Entry, History, Told},
+    schedule::Profile,
 };
 
 /// If at least this many seeds run, they must together hit every mark. A mark is a counter for a
@@ -60,6 +65,9 @@ pub struct Figures {
     pub watches: u64,
     /// Changes that watchers received.
     pub watch_events: u64,
+    /// The part of that work that happened under partitions.
+    #[serde(default)]
+    pub partitioned: Partitioned,
     /// The number of applied log entries. An entry counts once, however many replicas applied it.
     pub log_entries: u64,
     /// The number of server starts, counting only the starts after which the server applied an
@@ -84,6 +92,7 @@ impl Figures {
             log_entries: history.entries.len() as u64,
             marks: marks.iter().map(|(mark, hits)| ((*mark).to_owned(), *hits)).collect(),
             lives: BTreeSet::from_iter(history.applied.iter().map(|by| (by.server, by.life))).len() as u64,
+            partitioned: Partitioned::of(history),
             used: history.used.clone(),
             ..Self::default()
         };
@@ -103,6 +112,14 @@ impl Figures {
     }
 
     fn add_calls(&mut self, history: &History) {
+        other_calls::each(history, |kind, end| {
+            let endings = self.operations.entry(kind.to_owned()).or_default();
+            match end {
+                End::Answered => endings.ok += 1,
+                End::Refused => endings.refused += 1,
+                End::Unknown => endings.unknown += 1,
+            }
+        });
         for call in &history.calls {
             let endings = self.operations.entry(words::kind(&call.action)).or_default();
             match &call.ended {
@@ -166,6 +183,7 @@ impl Figures {
         self.watches += other.watches;
         self.watch_events += other.watch_events;
         self.log_entries += other.log_entries;
+        self.partitioned.add(other.partitioned);
         self.lives += other.lives;
     }
 }
@@ -198,6 +216,9 @@ pub struct Run {
     /// The checkers that couldn't reach a verdict on some part of the history, each with the
     /// reason.
     pub unknown: Vec<(String, String)>,
+    /// The number of cases that each checker judged.
+    #[serde(default)]
+    pub judged: BTreeMap<String, u64>,
     /// The run's duration in real time.
     pub real_seconds: f64,
     pub figures: Figures,
@@ -218,6 +239,7 @@ impl Run {
             passed: verdict.broken.is_empty(),
             broken: broken.collect(),
             unknown: verdict.unknown.iter().map(|(checker, why)| ((*checker).to_owned(), why.clone())).collect(),
+            judged: verdict.judged.iter().map(|(name, cases)| ((*name).to_owned(), *cases)).collect(),
             real_seconds: real.as_secs_f64(),
             figures,
         }
@@ -254,6 +276,15 @@ pub struct Totals {
     pub figures: Figures,
     /// A summary of each seed, in the order in which they were added.
     pub runs: Vec<Brief>,
+    /// The number of cases that each checker judged.
+    #[serde(default)]
+    pub judged: BTreeMap<String, u64>,
+    /// The checks that judged no case, although the run was long enough for them.
+    #[serde(default)]
+    pub idle: Vec<String>,
+    /// The scenario with which a short run began. The other fields count only the seeds.
+    #[serde(default)]
+    pub scenario: Option<Run>,
 }
 
 impl Totals {
@@ -267,6 +298,7 @@ impl Totals {
         for (mark, hits) in &run.figures.marks {
             *self.seeds_with_mark.entry(mark.clone()).or_default() += u64::from(*hits > 0);
         }
+        sum(&mut self.judged, &run.judged);
         self.figures.add(&run.figures);
         self.runs.push(Brief {
             seed: run.seed,
@@ -288,6 +320,30 @@ impl Totals {
         let mut failures: Vec<_> = self.runs.iter().filter(|run| run.broken.is_some()).collect();
         failures.sort_by_key(|run| run.seed);
         failures
+    }
+
+    /// Notes the checks that should have judged a case. `profiles` has one item for each seed.
+    pub fn find_idle(&mut self, judged: &BTreeMap<&'static str, u64>, profiles: &[Profile]) {
+        self.idle = checkers::idle(judged, profiles).into_iter().map(String::from).collect();
+    }
+
+    /// Returns the reasons for which the whole run fails, or none if it passes.
+    #[must_use]
+    pub fn objections(&self, all_marks: &[&str]) -> Vec<String> {
+        let mut all = Vec::new();
+        if self.scenario.as_ref().is_some_and(|scenario| !scenario.passed) {
+            all.push("the scenario failed".to_owned());
+        }
+        if self.failed > 0 {
+            all.push(format!("{} of {} seeds failed", self.failed, self.seeds));
+        }
+        if self.marks_missed(all_marks).is_some() {
+            all.push(format!("no seed reached `{}`", self.never_hit(all_marks).join("`, `")));
+        }
+        if !self.idle.is_empty() {
+            all.push(format!("no case was judged by `{}`", self.idle.join("`, `")));
+        }
+        all
     }
 
     /// Returns the marks that no seed hit.

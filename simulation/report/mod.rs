@@ -2,7 +2,8 @@
 //!
 //! - [`figures`]: the statistics of one world, and their sum over many worlds.
 //! - [`text`]: the final report, for people to read.
-//! - [`jsonl`]: the same report, for programs to parse.
+//! - [`short`]: the report of a few seeds.
+//! - [`jsonl`]: the full report, for programs to parse.
 //! - [`api`]: the parts of the public API that the workload used.
 //! - [`events`]: a history as a list of events.
 //! - [`failure`]: a violation, with the events before it.
@@ -15,6 +16,9 @@ pub mod failure;
 pub mod figures;
 pub mod html;
 pub mod jsonl;
+mod other_calls;
+mod partitioned;
+pub mod short;
 pub mod text;
 mod transactions;
 pub mod words;
@@ -26,6 +30,7 @@ mod tests;
 
 pub use failure::{failure_details, failure_text};
 pub use figures::{Broken, Endings, Figures, Run, Totals};
+pub use partitioned::Partitioned;
 
 use crate::history::{SECOND, Time};
 

@@ -8,7 +8,7 @@ use crate::{
     checkers::{Broken, Verdict},
     history::{
         Action, Answer, Applied, Belief, Call, Changed, Condition, Ended, Entry, Fault, History, Led, Machine, Mode,
-        Time, Told, Version, Wants, Watch,
+        Time, Told, Version, Wants, Watch, term,
     },
 };
 
@@ -88,13 +88,13 @@ pub fn history() -> History {
             applied(3, 5, 3, true),
         ],
         leaders: vec![
-            Led { server: 1, term: 1, from: SECOND / 2, until: 4 * SECOND },
-            Led { server: 2, term: 2, from: 3 * SECOND, until: 8 * SECOND },
+            Led { server: 1, term: term(1, 1), from: SECOND / 2, until: 4 * SECOND },
+            Led { server: 2, term: term(2, 2), from: 3 * SECOND, until: 8 * SECOND },
         ],
         faults: vec![
             fault(2, "alone", "server 1 & nobody <else>", true),
-            fault(4, "kill", "server 1", true),
-            fault(5, "kill", "server 1", false),
+            fault(4, "kill", "Server 1 loses power", true),
+            fault(5, "kill", "Server 1 loses power", false),
         ],
         conditions,
         end: 8 * SECOND,

@@ -76,7 +76,9 @@ fn the_report_has_aligned_columns() {
         "  seed 0: one owner: 1 and 2 own `l` <both>\n",
         "                   all  done  refused  unknown\n",
         "  put                2     0        0        2\n",
-        "\nFaults that had an effect\n  alone            2\n  kill             2\n  without effect   2\n",
+        "\nFaults that had an effect\n  alone            2  A server is cut off in both directions",
+        "\n  kill             2  A server loses power, and may lose some or all of its unsynced writes\n",
+        "\n  without effect   2\n",
         "  locks handed over     2\n",
         "Checkers that gave up on a part, in how many seeds\n  linearizable   2\n",
         "\nMarks that were hit: how often, and in how many seeds\n  a leader fell   6   2\n",
@@ -92,6 +94,41 @@ fn a_missed_mark_is_not_listed_as_hit() {
     totals.figures.marks.insert("a disk was full".to_owned(), 0);
     let text = totals.text(&["a disk was full"]);
     assert!(text.contains("is a failure)\n  a disk was full\n") && !text.contains("a disk was full   0"), "{text}");
+}
+
+#[test]
+fn a_short_report_fits_one_screen() {
+    let runs = vec![(format!("seed {} (zookeeper)", u32::MAX), sample::run()); super::short::SEEDS_MAX as usize + 1];
+    let text = super::short::text(&runs) + "\n" + &totals(2).verdict(&[]);
+    assert!(text.lines().count() <= 24 && text.lines().all(|line| line.len() <= 100), "{text}");
+    assert!(text.ends_with("\nFAILED: 1 of 2 seeds failed."), "{text}");
+}
+
+#[test]
+fn a_failed_scenario_fails_the_run() {
+    let totals = Totals { scenario: Some(sample::run()), ..Totals::default() };
+    assert_eq!(totals.verdict(&[]), "FAILED: the scenario failed.");
+}
+
+#[test]
+fn a_long_run_fails_if_a_checker_judged_nothing() {
+    let verdict = crate::checkers::Verdict { judged: [("stamps", 2)].into(), ..Default::default() };
+    let run = Run::of(1, 0, &verdict, Duration::ZERO, Figures::default());
+    let after = |seeds: u64| {
+        let mut totals = Totals::default();
+        (0..seeds).for_each(|_| totals.add(&run));
+        totals.find_idle(&verdict.judged, &Vec::from_iter((0..seeds).map(crate::schedule::Profile::of_seed)));
+        totals
+    };
+    assert!(after(SEEDS_FOR_ALL_MARKS - 1).verdict(&[]).starts_with("PASSED"));
+    let long = after(SEEDS_FOR_ALL_MARKS);
+    let line = long.verdict(&[]);
+    assert!(
+        line.starts_with("FAILED") && line.contains("`leases: never late`") && !line.contains("`stamps`"),
+        "{line}"
+    );
+    assert!(long.text(&[]).contains("Cases that the checkers judged\n  stamps  400\n"));
+    assert!(super::jsonl::last(&long).unwrap().contains(r#""judged":{"stamps":400}"#));
 }
 
 #[test]

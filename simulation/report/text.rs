@@ -7,13 +7,28 @@ use tabwriter::{Alignment, TabWriter};
 use super::{
     api::Api,
     figures::{Figures, SEEDS_FOR_ALL_MARKS, Totals},
+    words,
 };
 
 impl Totals {
     /// Formats the report in aligned columns. `all_marks` are the marks that the seeds must hit.
     #[must_use]
     pub fn text(&self, all_marks: &[&str]) -> String {
-        format!("{}{}{}{}", self.heading(), self.body_text(), self.marks_text(all_marks), self.api_text())
+        let judged = section("Cases that the checkers judged", &rows(&self.judged));
+        format!("{}{}{judged}{}{}", self.heading(), self.body_text(), self.marks_text(all_marks), self.api_text())
+    }
+
+    /// Formats the last line of a report.
+    #[must_use]
+    pub fn verdict(&self, all_marks: &[&str]) -> String {
+        let objections = self.objections(all_marks);
+        if !objections.is_empty() {
+            return format!("FAILED: {}.", objections.join("; "));
+        }
+        let plural = if self.seeds == 1 { "" } else { "s" };
+        let scenario = if self.scenario.is_some() { " and the scenario" } else { "" };
+        let real = duration(self.real_seconds);
+        format!("PASSED: the checkers found no broken guarantee in {} seed{plural}{scenario} ({real}).", self.seeds)
     }
 
     /// Formats the report without its heading and the marks.
@@ -23,7 +38,12 @@ impl Totals {
         text += &section("Operations", &operations(figures));
         let mut faults = rows(&figures.faults);
         faults.extend(rows([("without effect", figures.faults_without_effect)]));
-        text += &section("Faults that had an effect", &faults);
+        for line in section("Faults that had an effect", &faults).lines() {
+            text += &match line.split_whitespace().next().and_then(words::fault) {
+                Some(about) => format!("{line}  {about}\n"),
+                None => format!("{line}\n"),
+            };
+        }
         text += &section("What happened", &rows(singles(figures)));
         text + &section("Checkers that gave up on a part, in how many seeds", &rows(&self.unknown))
     }

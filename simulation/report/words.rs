@@ -1,7 +1,16 @@
 //! Describes calls and answers in a few words, so that they fit into a report's column.
 
 use super::transactions;
-use crate::history::{Action, Answer, Ended, Look, Mode, Read, Seen, Terms, Told, Version};
+use crate::{
+    history::{Action, Answer, Ended, Look, Mode, Read, Seen, Terms, Told, Version},
+    schedule::{Fault, Lasting},
+};
+
+/// Describes a kind of fault in one sentence.
+#[must_use]
+pub fn fault(kind: &str) -> Option<&'static str> {
+    Fault::about(kind).or_else(|| Lasting::about(kind))
+}
 
 /// Returns the name under which the statistics count an operation.
 #[must_use]

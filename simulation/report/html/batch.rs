@@ -22,13 +22,8 @@ type Part<'a> = (u64, &'a str, &'a str);
 pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String {
     let figures = &totals.figures;
     let mut body = format!("<h1>Simulation: {} seeds</h1>\n", totals.seeds);
-    body.push_str(&match totals.failed {
-        0 => "<p class=\"good\">Nothing is broken.</p>\n".to_owned(),
-        failed => format!("<p class=\"bad\">{failed} failed.</p>\n"),
-    });
-    if let Some(missed) = totals.marks_missed(all_marks) {
-        body.push_str(&format!("<pre class=\"bad\">{}</pre>\n", escape(&missed)));
-    }
+    let class = if totals.objections(all_marks).is_empty() { "good" } else { "bad" };
+    body.push_str(&format!("<p class=\"{class}\">{}</p>\n", escape(&totals.verdict(all_marks))));
     body.push_str(&tiles(totals.overview(), figures));
     body.push_str(&failures(totals, options));
     body.push_str("<div class=\"charts\">\n");
@@ -54,7 +49,13 @@ pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String 
     marks.extend(never.iter().map(|mark| ((*mark).to_owned(), vec![(0, "var(--bar)", "")])));
     body.push_str(&chart("Marks", marks));
     body.push_str(&chart("Checkers that gave up on a part, in how many seeds", plain(&totals.unknown)));
-    body.push_str("</div>\n");
+    body.push_str(&chart("Cases that the checkers judged", plain(&totals.judged)));
+    body.push_str("</div>\n<h2>Kinds of faults</h2>\n<table>\n");
+    for kind in figures.faults.keys() {
+        let about = escape(words::fault(kind).unwrap_or_default());
+        body.push_str(&format!("<tr><td>{}</td><td>{about}</td></tr>\n", escape(kind)));
+    }
+    body.push_str("</table>\n");
     page(&format!("Simulation: {} seeds", totals.seeds), &body)
 }
 

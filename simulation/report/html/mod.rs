@@ -14,7 +14,7 @@ mod timeline;
 mod tests;
 
 pub use batch::batch_page;
-pub use timeline::seed_page;
+pub use timeline::{run_page, seed_page};
 
 use super::{Figures, text::singles};
 
@@ -55,7 +55,8 @@ td.n { text-align: right; font-variant-numeric: tabular-nums; }
 svg { display: block; } svg text { font: 12px system-ui, sans-serif; fill: var(--ink); }
 .line { display: flex; border: 1px solid var(--line); border-radius: 8px; background: var(--card); overflow: hidden; margin-top: 14px; }
 .line .names { flex: none; border-right: 1px solid var(--line); } .line .time { overflow-x: auto; flex: 1; }
-svg .small { font-size: 10px; } svg .head { font-weight: 600; } svg .on { fill: #fff; font-size: 10px; pointer-events: none; }
+svg .small { font-size: 10px; } svg .head { font-weight: 600; } svg .on { fill: #fff; font-size: 12px; pointer-events: none; }
+svg .step { font-size: 15px; font-weight: 600; } svg .number { fill: var(--card); font-weight: 600; }
 .key { display: flex; flex-wrap: wrap; gap: 4px 18px; margin: 10px 0 0; font-size: 12px; color: var(--soft); align-items: center; }
 .key svg { display: inline-block; vertical-align: -2px; margin-right: 5px; }
 ";

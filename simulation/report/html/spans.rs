@@ -52,6 +52,8 @@ pub struct Connected {
     /// Which side of the network partition the machine was on. Sides are numbered from 0. `None`
     /// for a client, or if the servers weren't partitioned.
     pub side: Option<usize>,
+    /// True if that side has at most half of the servers.
+    pub is_cut_off: bool,
     /// Descriptions of the machine's cut links.
     pub cut: Vec<String>,
 }
@@ -87,7 +89,7 @@ pub fn connections(history: &History, servers: &[Server], of: Machine) -> Vec<Sp
 fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine) -> Connected {
     let mine = cut.iter().filter(|(from, to)| *from == of || *to == of);
     let cut_links = mine.map(|(from, to)| format!("{}→{}", machine(*from), machine(*to))).collect();
-    let Machine::Server(id) = of else { return Connected { side: None, cut: cut_links } };
+    let Machine::Server(id) = of else { return Connected { side: None, is_cut_off: false, cut: cut_links } };
     // Find the sides of the partition: groups of servers that are connected in both directions.
     let linked = |one: Server, other: Server| {
         let (one, other) = (Machine::Server(one), Machine::Server(other));
@@ -101,7 +103,8 @@ fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine
     }
     sides.sort_by_key(|side| side.first().copied());
     let side = sides.iter().position(|side| side.contains(&id)).filter(|_| sides.len() > 1);
-    Connected { side, cut: cut_links }
+    let is_cut_off = side.is_some_and(|side| sides[side].len() * 2 <= servers.len());
+    Connected { side, is_cut_off, cut: cut_links }
 }
 
 /// The owner of a lock during an interval.
@@ -115,7 +118,7 @@ pub struct Owner {
     pub believed: Option<(Time, Time)>,
 }
 
-/// Returns the client of each session, according to the calls.
+/// Returns the client of each session.
 #[must_use]
 pub fn sessions_clients(history: &History) -> BTreeMap<u64, u32> {
     let whose = |call: &Call| match (&call.action, &call.ended) {
@@ -123,7 +126,10 @@ pub fn sessions_clients(history: &History) -> BTreeMap<u64, u32> {
         (Action::Acquire { session, .. }, _) => Some((*session, call.client)),
         _ => None,
     };
-    history.calls.iter().filter_map(whose).collect()
+    let mut clients = history.session_clients.clone();
+    clients.extend(history.zookeeper.iter().map(|connection| (connection.session, connection.client)));
+    clients.extend(history.calls.iter().filter_map(whose));
+    clients
 }
 
 /// Owners of each lock.
@@ -162,10 +168,10 @@ pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
             let what = (*session, clients.get(session).copied(), false);
             open.insert(*session, Span { from: at, until: history.end, what });
         }
-        for session in &entry.expired {
+        for session in entry.expired.iter().chain(&entry.closed) {
             if let Some(span) = open.get_mut(session) {
                 span.until = at;
-                span.what.2 = true;
+                span.what.2 = entry.expired.contains(session);
             }
         }
     }

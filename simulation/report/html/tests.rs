@@ -60,7 +60,7 @@ fn a_seeds_page_shows_the_partition_and_the_lock_moving() {
         "2.000 – 7.000 s: side 1; cut: 1→2 1→3 2→1 3→1",
         "2.000 – 7.000 s: side 2; cut: 1→2 2→1",
         "0.000 – 4.000 s: server 1 runs",
-        "server 2 leads in term 2",
+        "server 2 leads in term 2<",
         "server 3 installed a snapshot of 3",
         "1.000 – 4.000 s: client 1 owns l, token 5, session 11",
         "4.000 – 8.000 s: client 2 owns l, token 6, session 12",
@@ -79,7 +79,7 @@ fn a_batchs_page_has_its_failures_and_charts() {
     let html = batch();
     for wanted in [
         "<h1>Simulation: 2 seeds</h1>",
-        "<p class=\"bad\">1 failed.</p>",
+        "<p class=\"bad\">FAILED: 1 of 2 seeds failed.</p>",
         "<code>scripts/simulate --seed 42 --profile disk</code>",
         "kill: 2",
         "put: no answer: 2",
@@ -109,7 +109,10 @@ fn a_bridge_has_one_side_and_some_cuts() {
     });
     let spans = connections(&history, &[1, 2, 3], Machine::Server(1));
     assert_eq!(spans.len(), 1);
-    assert_eq!(spans[0].what, Connected { side: None, cut: vec!["1→2".to_owned(), "2→1".to_owned()] });
+    assert_eq!(
+        spans[0].what,
+        Connected { side: None, is_cut_off: false, cut: vec!["1→2".to_owned(), "2→1".to_owned()] }
+    );
     assert!(connections(&history, &[1, 2, 3], Machine::Server(3)).is_empty());
 }
 
