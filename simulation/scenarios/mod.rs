@@ -10,8 +10,8 @@ use madsim::{Config, runtime::Runtime};
 use ringfence_probes::{Bug, bugs, seeded};
 
 use crate::{
-    checkers::{self, Broken, SCENARIO},
-    history::Recorder,
+    checkers::{self, Broken, SCENARIO, Verdict},
+    history::{History, Recorder},
     workload::whole_keyspace,
     world::{Plan, World, client},
 };
@@ -23,6 +23,8 @@ mod former_leader;
 mod lasting_faults;
 mod leader_cut_off;
 mod lone_founder;
+mod partitions;
+mod paused_holder;
 mod preferred_leader;
 mod quorum_of_both;
 mod regions;
@@ -48,7 +50,22 @@ pub struct Scenario {
     script: fn(World) -> ScriptFuture,
 }
 
+/// The scenario with which a short run begins.
+pub const PARTITIONS: Scenario = Scenario {
+    name: "partitions",
+    about: "a partition lasts until random workers have handed over locks and an election, and watched changes",
+    plan: three_servers,
+    script: |world| Box::pin(partitions::script(world)),
+};
+
 pub const ALL: &[Scenario] = &[
+    PARTITIONS,
+    Scenario {
+        name: "paused-holder",
+        about: "a lock outlasts a partition, but not its holder's pause, and the late write is refused",
+        plan: three_servers,
+        script: |world| Box::pin(paused_holder::script(world)),
+    },
     Scenario {
         name: "leader-cut-off",
         about: "the leader is cut off with a client, the others elect, and later it comes back",
@@ -178,7 +195,12 @@ impl Scenario {
     /// Returns the first violation. A failed assertion or a panic in the scenario is reported under
     /// the checker name [`SCENARIO`].
     pub fn run(&'static self, seed: u64, bug: Option<Bug>) -> Result<(), Broken> {
-        let failed = |what| Broken { checker: SCENARIO, at: 0, what };
+        self.record(seed, bug).1.broken.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Like [`Scenario::run`], but returns the history and the whole verdict.
+    #[must_use]
+    pub fn record(&'static self, seed: u64, bug: Option<Bug>) -> (History, Verdict) {
         let told = move || {
             bugs::switch(bug);
             let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
@@ -186,20 +208,32 @@ impl Scenario {
             seeded::block_on(&runtime, async move {
                 let world = World::start(&Plan { seed, ..(self.plan)() }, Recorder::simulated());
                 let mut told = (self.script)(world.clone()).await;
-                if told.is_ok() {
+                // A workload reads the keys itself, and its watchers stop at that revision.
+                if told.is_ok() && world.recorder().read(|history| history.last_revision == 0) {
                     told = read_final_keyspace(&world).await;
                 }
                 world.record_logs();
                 let history = world.recorder().finish();
                 world.end().await;
-                told.map_err(failed)?;
-                checkers::check(&history).broken.into_iter().next().map_or(Ok(()), Err)
+                if let Err(what) = told {
+                    return failed(history, what);
+                }
+                let verdict = checkers::check(&history);
+                (history, verdict)
             })
         };
         let thread = std::thread::Builder::new().stack_size(crate::run::STACK).spawn(told);
-        let ended = thread.map_err(|error| failed(error.to_string()))?.join();
-        ended.unwrap_or_else(|_| Err(failed("it panicked".to_owned())))
+        match thread.map(|thread| thread.join()) {
+            Ok(Ok(ended)) => ended,
+            Ok(Err(_)) => failed(History::default(), "it panicked".to_owned()),
+            Err(error) => failed(History::default(), error.to_string()),
+        }
     }
+}
+
+fn failed(history: History, what: String) -> (History, Verdict) {
+    let broken = vec![Broken { checker: SCENARIO, at: history.end, what }];
+    (history, Verdict { broken, ..Verdict::default() })
 }
 
 fn three_servers() -> Plan {

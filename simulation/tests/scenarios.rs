@@ -1,6 +1,9 @@
 //! Tests that all scenarios pass, and that the manual lists them.
 
-use ringfence_simulation::scenarios::ALL;
+use ringfence_simulation::{
+    report::{Figures, html::seed_page},
+    scenarios::{ALL, by_name},
+};
 
 #[test]
 fn all_scenarios_pass() {
@@ -9,6 +12,19 @@ fn all_scenarios_pass() {
             scenario.run(seed, None).unwrap_or_else(|why| panic!("{}, seed {seed}: {why:?}", scenario.name));
         }
     }
+}
+
+#[test]
+fn the_readmes_picture_tells_its_story() {
+    assert!(include_str!("../../README.md").contains("--scenario paused-holder --html"));
+    let (history, verdict) = by_name("paused-holder").expect("the scenario").record(1, None);
+    let page = seed_page(&history, 1, &verdict, &Figures::default(), "");
+    for wanted in
+        [">cut off from the majority<", "client 1 is paused<", ">client 2, token ", "write is refused<", ">✕<"]
+    {
+        assert!(page.contains(wanted), "the picture lacks {wanted}");
+    }
+    assert!(page.contains(">leader, term "), "the picture lacks a leader");
 }
 
 #[test]
