@@ -1,6 +1,7 @@
 //! Runs the command selected by the command-line arguments.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::Path,
     process::ExitCode,
@@ -15,9 +16,9 @@ use ringfence_simulation::{
     bank::{self, Effort, Expected},
     determinism,
     report::{
-        Totals, failure_text,
-        html::{batch_page, seed_page},
-        jsonl,
+        Figures, Run, Totals, failure_details, failure_text,
+        html::{batch_page, run_page, seed_page},
+        jsonl, short,
     },
     run::{Options, Outcome, run},
     scenarios,
@@ -64,9 +65,18 @@ fn scenario(arguments: &Arguments) -> bool {
     let first = arguments.seed.unwrap_or(arguments.from);
     for seed in first..first.saturating_add(arguments.seeds) {
         let begun = Instant::now();
-        match scenario.run(seed, arguments.bug) {
-            Ok(()) => println!("{name}, seed {seed}: passed in {:.1} s", begun.elapsed().as_secs_f64()),
-            Err(broken) => {
+        let (history, verdict) = scenario.record(seed, arguments.bug);
+        let command = format!("scripts/simulate --scenario {name} --seed {seed} {}", depends_on(arguments).join(" "));
+        let mut title = scenario.about.to_owned();
+        title[..1].make_ascii_uppercase();
+        let page =
+            || run_page(&history, &title, &verdict, &Figures::of(&history, &BTreeMap::new()), command.trim_end());
+        if !write_page(arguments, page) {
+            return false;
+        }
+        match verdict.broken.first() {
+            None => println!("{name}, seed {seed}: passed in {:.1} s", begun.elapsed().as_secs_f64()),
+            Some(broken) => {
                 println!("{name}, seed {seed}: {}: {}", broken.checker, broken.what);
                 return false;
             }
@@ -116,7 +126,8 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         bug: arguments.bug,
         without: arguments.without,
         schedule,
-        print: arguments.trace,
+        print: arguments.trace.is_some(),
+        hides_openraft: arguments.trace.as_deref() == Some("ringfence"),
         trace_to: arguments.trace_to.clone(),
         detail: arguments.seed.is_some(),
     })
@@ -175,13 +186,19 @@ fn single(arguments: &Arguments, options: &Options) -> bool {
     let command = format!("scripts/simulate --seed {seed} {}", depends_on(arguments).join(" "));
     let page = || seed_page(&outcome.history, seed, &outcome.verdict, &told.figures, command.trim_end());
     let written = write_page(arguments, page);
-    if outcome.first_broken().is_none() {
-        return written;
-    }
     if !arguments.json {
-        print!("{}", failed(&outcome, arguments));
+        let mut totals = Totals::default();
+        totals.add(&told);
+        totals.took(outcome.real);
+        if arguments.full {
+            println!("{}", totals.text(&[]));
+        }
+        if !told.passed {
+            println!("{}", failed(&outcome, arguments));
+        }
+        println!("{}", totals.verdict(&[]));
     }
-    false
+    told.passed && written
 }
 
 fn print_line(line: serde_json::Result<String>) {
@@ -203,9 +220,27 @@ fn write_page(arguments: &Arguments, page: impl FnOnce() -> String) -> bool {
     }
 }
 
+/// Runs the scenario that covers locks, elections and watches, which a few seeds may all miss.
+fn opening(arguments: &Arguments) -> Run {
+    let seed = arguments.from;
+    let begun = Instant::now();
+    let (history, verdict) = scenarios::PARTITIONS.record(seed, None);
+    if !verdict.broken.is_empty() && !arguments.json {
+        println!("{}", failure_details(&history, seed, &verdict));
+        println!("Run it again: scripts/simulate --scenario {} --seed {seed}\n", scenarios::PARTITIONS.name);
+    }
+    Run::of(seed, 0, &verdict, begun.elapsed(), Figures::of(&history, &BTreeMap::new()))
+}
+
 fn many(arguments: &Arguments, options: &Options) -> bool {
     let mut totals = Totals::default();
     let mut progress = Progress::new(arguments.seeds);
+    let is_short = arguments.seeds <= short::SEEDS_MAX;
+    totals.scenario = (is_short && depends_on(arguments).is_empty()).then(|| opening(arguments));
+    let mut rows =
+        Vec::from_iter(totals.scenario.clone().map(|run| (format!("scenario {}", scenarios::PARTITIONS.name), run)));
+    let mut judged = BTreeMap::new();
+    let mut profiles = Vec::new();
     several(
         seeds(arguments.from, arguments.seeds),
         jobs(arguments),
@@ -220,9 +255,18 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
                 progress.say(&failed(&outcome, arguments));
             }
             progress.step(&totals);
+            outcome.verdict.judged.iter().for_each(|(name, cases)| *judged.entry(*name).or_default() += cases);
+            profiles.push(outcome.schedule.profile);
+            if is_short {
+                rows.push((format!("seed {} ({})", told.seed, outcome.schedule.profile.name()), told));
+            }
         },
     );
     progress.bar.finish_and_clear();
+    // These options take away the work or the calm that some checks need.
+    if options.without.is_none() && options.bug.is_none() && options.seconds.is_none() {
+        totals.find_idle(&judged, &profiles);
+    }
     let wanted = match options.profile {
         Some(Profile::Fleet(pattern)) => patterns::marks(pattern),
         Some(Profile::ZooKeeper) => zookeeper::marks::ALL,
@@ -230,17 +274,17 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
         Some(Profile::Sets) => coordination::marks::ALL,
         _ => marks::ALL,
     };
+    let written = write_page(arguments, || batch_page(&totals, wanted, &depends_on(arguments).join(" ")));
+    let objections = totals.objections(wanted);
     if arguments.json {
         print_line(jsonl::last(&totals));
+        objections.iter().for_each(|objection| eprintln!("{objection}"));
     } else {
-        println!("{}", totals.text(wanted));
+        rows.sort_by_key(|(_, run)| run.seed);
+        let report = if is_short && !arguments.full { short::text(&rows) } else { totals.text(wanted) };
+        println!("{report}\n{}", totals.verdict(wanted));
     }
-    let written = write_page(arguments, || batch_page(&totals, wanted, &depends_on(arguments).join(" ")));
-    let missed = totals.marks_missed(wanted);
-    if let Some(missed) = &missed {
-        eprintln!("{missed}");
-    }
-    totals.failed == 0 && missed.is_none() && written
+    objections.is_empty() && written
 }
 
 /// Shows progress: a bar on a terminal, otherwise one line of text at regular intervals.
@@ -273,7 +317,7 @@ impl Progress {
         );
         self.bar.set_message(told.clone());
         self.bar.inc(1);
-        if self.bar.is_hidden() && self.said.elapsed() >= SAY_EVERY {
+        if self.bar.is_hidden() && self.seeds > short::SEEDS_MAX && self.said.elapsed() >= SAY_EVERY {
             self.said = Instant::now();
             eprintln!("{}/{} seeds, {told}", totals.seeds, self.seeds);
         }
@@ -300,12 +344,23 @@ fn shrink(seed: u64, arguments: &Arguments, options: &Options) -> bool {
         let Schedule { faults, seconds, clients, servers, .. } = smaller;
         eprintln!("{tried} tried: {} faults, {seconds} s, {clients} clients, {servers} servers", faults.len());
     };
-    let (smallest, tried) = Shrink::run(first.schedule.clone(), SHRINK_TRIES_MAX, &mut fails, &mut told);
+    let (mut smallest, mut tried) = Shrink::run(first.schedule.clone(), SHRINK_TRIES_MAX, &mut fails, &mut told);
+    // Lasting faults name servers, whose roles depend on the earlier faults. So those shrink first.
+    if smallest.ending.is_none() {
+        let drawn = run(seed, &Options { schedule: Some(smallest.clone()), ..options.clone() }).ending;
+        let whole = Schedule { ending: Some(drawn), ..smallest.clone() };
+        if fails(&whole) {
+            let mut told = |more, smaller: &Schedule| told(tried + more, smaller);
+            let (smaller, more) = Shrink::run(whole, SHRINK_TRIES_MAX, &mut fails, &mut told);
+            smallest = smaller;
+            tried += more;
+        }
+    }
     println!(
         "# Breaks `{checker}`. The smallest of {tried} schedules that were tried, from seed {seed} with {} faults.",
         first.schedule.faults.len()
     );
-    print!("{smallest}");
+    print!("{smallest:#}");
     let outcome = run(seed, &Options { schedule: Some(smallest), ..options.clone() });
     print!("{}", failure_text(&outcome.history, seed, &outcome.verdict, &depends_on(arguments).join(" ")));
     println!("To replay it, save the lines above in a file: scripts/simulate --schedule FILE");

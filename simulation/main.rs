@@ -20,7 +20,8 @@ mod commands;
     after_help = "Each seed is a world of its own. The same seed gives the same trace, whenever and wherever it runs."
 )]
 struct Arguments {
-    /// Run this many seeds.
+    /// Run this many seeds. Up to 12 follow the scenario `partitions`, unless an option such as
+    /// --profile changes them.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seeds: u64,
     /// Start with this seed.
@@ -39,9 +40,10 @@ struct Arguments {
     /// Run this seed.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
-    /// Print every event with its simulated time to standard error.
-    #[arg(long)]
-    trace: bool,
+    /// Print every event with its simulated time to standard error. `ringfence` leaves out
+    /// openraft's lines, except its warnings.
+    #[arg(long, value_name = "PART", num_args = 0..=1, default_missing_value = "all", value_parser = ["all", "ringfence"])]
+    trace: Option<String>,
     /// Write every event to a file.
     #[arg(long, value_name = "FILE", hide = true)]
     trace_to: Option<PathBuf>,
@@ -76,10 +78,13 @@ struct Arguments {
     /// is 5 for the whole bank, else 1.
     #[arg(long, value_name = "STARTS", requires = "bug_bank")]
     starts: Option<u32>,
+    /// Print all figures, as a run of more than 12 seeds does.
+    #[arg(long)]
+    full: bool,
     /// Print one line of JSON for each seed, and the totals in the last line.
     #[arg(long)]
     json: bool,
-    /// Write an HTML report: the time line of one --seed, or charts for many.
+    /// Write an HTML report: the time line of one --seed or --scenario, or charts for many.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// List profiles, faults, scenarios and bugs.
@@ -100,7 +105,9 @@ fn list() {
     println!("Profiles:");
     Profile::all().for_each(|profile| println!("  {:10} {}", profile.name(), profile.about()));
     println!("Faults:");
-    Fault::KINDS.iter().for_each(|(kind, family)| println!("  {:14} {}", kind, family.name()));
+    for (kind, family) in Fault::KINDS {
+        println!("  {kind:14} {:11} {}", family.name(), Fault::about(kind).unwrap_or_default());
+    }
     #[cfg(madsim)]
     {
         println!("Scenarios:");

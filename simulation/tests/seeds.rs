@@ -27,6 +27,12 @@ fn everything_that_can_be_chosen_is_listed() {
 
 #[cfg(madsim)]
 mod simulated {
+    use ringfence_simulation::{
+        report::html::seed_page,
+        run::{Options, run},
+        schedule::{Profile, Schedule},
+    };
+
     use super::*;
 
     #[test]
@@ -46,6 +52,55 @@ mod simulated {
             let output = simulation(&["--seeds", "4", "--seconds", seconds, "--profile", profile]);
             assert!(output.status.success(), "{profile}: {}", out(&output));
         }
+    }
+
+    #[test]
+    fn a_short_run_fits_a_screen_covers_partitions_and_ends_with_its_verdict() {
+        // A calm seed adds nothing to the work under partitions.
+        let is_calm = |seed: &u64| {
+            Profile::of_seed(*seed) == Profile::Calm && !Schedule::of_seed(*seed, None, None).has_long_ending()
+        };
+        let calm = (1..).find(is_calm).expect("a calm seed");
+        let text = out(&simulation(&["--seeds", "1", "--from", &calm.to_string()]));
+        assert!(text.lines().count() <= 24 && text.lines().all(|line| line.len() <= 100), "{text}");
+        assert!(text.lines().last().is_some_and(|line| line.starts_with("PASSED")), "{text}");
+        let work = text.lines().find(|line| line.starts_with("Under partitions")).expect("the work");
+        assert_eq!(work.split(' ').filter(|word| matches!(word.parse(), Ok(1_u64..))).count(), 3, "{text}");
+    }
+
+    #[test]
+    fn a_trace_can_leave_out_openraft() {
+        let [all, own] = [&["--trace"][..], &["--trace", "ringfence"]].map(|trace| {
+            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            std::io::Write::write_all(&mut file, b"small 1\nseconds 1\nseed 1\nlasting none").expect("a schedule");
+            simulation(&[trace, &["--schedule", &file.path().to_string_lossy()]].concat())
+        });
+        let has = |output: &Output, text| String::from_utf8_lossy(&output.stderr).contains(text);
+        assert!(has(&all, "DEBUG openraft") && !has(&own, "DEBUG openraft") && has(&own, "INFO  ringfence"));
+        assert_eq!(out(&all).lines().next(), out(&own).lines().next(), "the hash covers all lines");
+    }
+
+    #[test]
+    fn lasting_faults_that_are_written_out_replay_exactly() {
+        let replay =
+            |text: &str| run(0, &Options { schedule: Some(text.parse().expect("a schedule")), ..Options::default() });
+        let drawn = replay("seed 1\nseconds 1\nclients 2\nservers 5");
+        assert!(!drawn.ending.faults.is_empty());
+        let whole = Schedule { ending: Some(drawn.ending), ..drawn.schedule };
+        assert_eq!(replay(&format!("{whole:#}")).trace, drawn.trace);
+
+        let given = replay("seed 1\nsmall 1\nseconds 1\nlasting repaired servers=1,3\nlasting pause whom=2");
+        assert!(given.history.faults.iter().any(|fault| fault.what == "Server 2 stays paused" && fault.effective));
+    }
+
+    #[test]
+    fn the_page_of_a_pattern_has_operations_and_names_the_owners() {
+        let schedule = "profile shards\nseed 1\nclients 2\nseconds 1\nlasting none".parse().expect("a schedule");
+        let outcome = run(1, &Options { schedule: Some(schedule), ..Options::default() });
+        let figures = outcome.figures().figures;
+        assert!(figures.operations["work on a share"].ok > 0);
+        let page = seed_page(&outcome.history, 1, &outcome.verdict, &figures, "");
+        assert!(page.contains("client 1 owns") && page.contains("client 2 owns"));
     }
 
     #[test]
