@@ -59,6 +59,7 @@ impl Schedule {
             limits: Default::default(),
             preferred: 0,
             faults: Vec::new(),
+            ending: None,
         }
     }
 

@@ -148,6 +148,7 @@ impl hooks::World for WorldHooks {
                 world.inner().leases.insert(client, (ttl, sent_ns + ttl.as_nanos() as Time));
             }
             world.emit(client.into(), Happening::ClientRenewed);
+            world.recorder().add(|history| _ = history.session_clients.entry(session).or_insert(client));
         }
     }
 
