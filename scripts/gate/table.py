@@ -100,10 +100,10 @@ STEPS = [
     build("build-last-release", TOOLS, "find_last_release"),
     *only_in_all(Step("semver", "last-release", TOOLS, f"{RELEASED} semver")),
 
-    Step("sample", "default", IDLE, "sample --seeds 3 --from 1", needs=("build-sample",)),
+    Step("sample", "default", IDLE, "sample --seeds 2 --from 1", needs=("build-sample",)),
     # This has the scenarios and the kept schedules.
     simulated("simulation", "simulated_test --no-fail-fast"),
-    seeds("seeds", "--seeds 81 --from 4"),
+    seeds("seeds", "--seeds 82 --from 3"),
     simulated("patterns", "pattern_seeds"),
     seeds("moments", "--profile moments --seeds 6"),
     seeds("zookeeper-seeds", "--profile zookeeper --seeds 6"),
