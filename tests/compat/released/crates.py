@@ -149,4 +149,7 @@ def semver() -> list[str]:
         subprocess.run(install, check=True)
     command = [tool, "semver-checks", "--release-type=minor", f"--baseline-root={WHOLE_TREE}"]
     command += [f"--package={name}" for name in STABLE if name != "ringfence-proto"]
-    return ["see the report above"] if subprocess.run(command, cwd=ROOT).returncode else []
+    # Without this, the tool compiles all dependencies anew for each crate and each version.
+    shared = {**os.environ, "CARGO_BUILD_BUILD_DIR": str(WORK / "semver/build")}
+    checked = subprocess.run(command, cwd=ROOT, env=shared)
+    return ["see the report above"] if checked.returncode else []
