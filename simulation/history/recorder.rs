@@ -348,10 +348,10 @@ impl<T> Recorded<T> {
 pub struct OpenWatch(Recorded<Watch>);
 
 impl OpenWatch {
-    /// Records that the watcher now waits for its events at this server.
+    /// The watch's place in the history.
     #[must_use]
-    pub fn awaited_at(&self, client: ClientId, server: super::Server) -> super::OpenWait {
-        self.0.recorder.wait(client, Some(server), super::Awaited::Events { watch: self.0.index })
+    pub fn place(&self) -> usize {
+        self.0.index
     }
 
     /// Records a message that the watcher received.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fault, Schedule, chance::Chance};
+use super::chance::Chance;
 
 /// The limits that differ from production, by the names that the product passes to `tunable`.
 pub type Limits = BTreeMap<&'static str, usize>;
@@ -61,18 +61,16 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     RANGES.iter().map(|(name, ..)| *name)
 }
 
-impl Schedule {
-    /// Lowers none, some or most of the limits, because one small limit can keep the load from
-    /// reaching another.
-    pub(super) fn with_limits(mut self) -> Self {
-        let share = Chance::new(self.seed, "limits").pick(&[0, 30, 50, 50, 80]).unwrap_or_default();
-        let is_busy = self.faults.iter().any(|timed| matches!(timed.fault, Fault::Busy { .. }));
-        for &(name, least, most) in RANGES {
-            let mut chance = Chance::new(self.seed, name);
-            if chance.percent(share) && !(is_busy && OF_THROUGHPUT.contains(&name)) {
-                self.limits.insert(name, chance.log_uniform(least, most) as usize);
-            }
+/// Lowers none, some or most of the limits, because one small limit can keep the load from reaching
+/// another.
+pub(super) fn draw(seed: u64, has_busy_leader: bool) -> Limits {
+    let share = Chance::new(seed, "limits").pick(&[0, 30, 50, 50, 80]).unwrap_or_default();
+    let mut limits = Limits::new();
+    for &(name, least, most) in RANGES {
+        let mut chance = Chance::new(seed, name);
+        if chance.percent(share) && !(has_busy_leader && OF_THROUGHPUT.contains(&name)) {
+            limits.insert(name, chance.log_uniform(least, most) as usize);
         }
-        self
     }
+    limits
 }

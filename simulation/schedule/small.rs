@@ -36,7 +36,8 @@ impl Schedule {
             (profile @ Profile::Fleet(_), None) => Self::draw(seed, profile, FLEET_SECONDS),
             (profile, None) => Self::draw_small(seed, profile),
         };
-        schedule.with_limits()
+        let has_busy_leader = schedule.faults.iter().any(|timed| matches!(timed.fault, Fault::Busy { .. }));
+        Self { limits: super::limits::draw(seed, has_busy_leader), ..schedule }
     }
 
     /// Returns true if the faults are followed by lasting ones, and by the slow checks of progress.

@@ -13,9 +13,17 @@ use ringfence_proto::v1::{
 use tonic::{Status, transport::Endpoint};
 
 use crate::{
-    history::{Action, Answer, Ended, OpenWait, OpenWatch, Read, Seen, Told, Version, Wants},
+    history::{OpenWait, OpenWatch, Seen, Told, Version, Wants},
     techniques::Technique,
-    workload::{draw, moments::slow_watches, plain::etcd_watches, worker::Worker},
+    workload::{
+        draw,
+        moments::slow_watches,
+        plain::{
+            etcd_watches,
+            watching::{Subject, await_events, record_previous},
+        },
+        worker::Worker,
+    },
     world,
 };
 
@@ -68,37 +76,6 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
         worker.stop().or(tokio::time::timeout(life, follow(&worker, server, asked, &mut readings))).await;
         drop(readings);
         worker.rest(1.0, 3_000.0).await;
-    }
-}
-
-/// What a watch asks for, in either protocol.
-pub(in crate::workload) struct Subject {
-    pub prefix: &'static str,
-    /// The prefix is a whole key, with which no other key begins.
-    pub is_key: bool,
-    pub from: u64,
-    pub wants: Wants,
-}
-
-impl Subject {
-    pub fn draw(worker: &mut Worker) -> Self {
-        let weights = &worker.common.weights;
-        let key = if weights.keys == 1 { "k/1" } else { "k/2" };
-        let busy = match (weights.writers, weights.commands.transactors) {
-            (1.., _) => ["k/", key],
-            (_, 1..) => ["t/", "t/"],
-            _ => ["l/", "e/"],
-        };
-        let prefix = ["", "", "s/", busy[0], busy[0], busy[1]][worker.below(6)];
-        let (newest, compacted) = worker.common.testbed.revisions();
-        let from = match worker.below(6) {
-            0 | 1 => 0,
-            2 => newest + worker.rng.random_range(0..10),
-            3 | 4 if compacted > 0 => compacted + worker.rng.random_range(0..2),
-            _ => newest.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1),
-        };
-        let wants = [Wants::All, Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(5)];
-        Self { prefix, is_key: prefix == key, from, wants }
     }
 }
 
@@ -179,17 +156,9 @@ impl Reading {
                     reason => Told::Failed(format!("{reason:?}")),
                 });
             }
-            Response::Created(_) => *waiting = Some(open.awaited_at(worker.me(), server)),
+            Response::Created(_) => *waiting = Some(await_events(worker, open, server)),
         }
     }
-}
-
-/// Records an event's previous version as a read at the revision before the event, so that the
-/// checker `reads` verifies it.
-pub(in crate::workload) fn record_previous(worker: &Worker, key: &str, previous: Option<Seen>, revision: u64) {
-    let action = Action::Get { key: key.to_owned(), read: Read::Stale { min_revision: 0 } };
-    let answer = Answer::Read { found: previous.into_iter().collect(), revision: revision - 1 };
-    worker.begin(action).end(Ended::Ok(answer));
 }
 
 fn seen(kv: &KeyValue) -> Seen {

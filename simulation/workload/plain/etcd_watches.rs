@@ -15,14 +15,13 @@ use ringfence_etcd_proto::{
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-use super::etcd_keys::{revision, seen};
+use super::{
+    etcd_keys::{revision, seen},
+    watching::{Subject, await_events, record_previous},
+};
 use crate::{
     history::{OpenWait, OpenWatch, Seen, Told, Version, Wants},
-    workload::{
-        commands::raw_watches::{Subject, record_previous},
-        draw,
-        worker::Worker,
-    },
+    workload::{draw, worker::Worker},
 };
 
 /// The id of a progress report for all watches of a stream.
@@ -109,7 +108,7 @@ impl Reading {
 
     fn take(&mut self, worker: &Worker, server: u64, mut answer: WatchResponse) {
         if answer.created {
-            self.waiting = Some(self.open.awaited_at(worker.me(), server));
+            self.waiting = Some(await_events(worker, &self.open, server));
         }
         if answer.events.is_empty() {
             // A confirmation's revision counts only for a watch from the present.

@@ -12,6 +12,7 @@ mod looks;
 mod predecessor;
 mod queues;
 mod resends;
+pub(super) mod watching;
 
 pub(super) use holds::holder;
 pub(super) use leaders::listener;
