@@ -1,5 +1,6 @@
 //! Draws faults that follow the clients: a client freezes, or is cut off, just after an answer. A
-//! fault at a random time seldom finds a client that holds something, and seldom outlasts its lease.
+//! fault at a random time seldom finds a client that holds something, and seldom outlasts its
+//! lease.
 
 use super::{Fault, Happening, Schedule, When, chance::Chance};
 

@@ -96,8 +96,9 @@ impl Schedule {
         schedule.with(faults)
     }
 
-    /// Lets followers catch up by snapshot again and again, while their callers stay connected. Half
-    /// of these seeds have other faults too, so that snapshots carry changes of leaders and voters.
+    /// Lets followers catch up by snapshot again and again, while their callers stay connected.
+    /// Half of these seeds have other faults too, so that snapshots carry changes of leaders and
+    /// voters.
     fn laggards(&mut self, chance: &mut Chance, faults: &mut Vec<(When, Fault)>) {
         (self.snapshot_entries, self.keep_entries) = (chance.between(4, LAGGARDS_ENTRIES_MAX), 0);
         for at in (QUIET_MS..self.millis() - QUIET_MS).step_by(1_500) {

@@ -18,7 +18,8 @@ const LINES_MAX: usize = 6;
 pub(super) fn between(one: &Replicated, other: &Replicated) -> Vec<String> {
     let part = one.state.differing_part(&other.state);
     let mut lines = Vec::from_iter(part.map(|part| format!("their {part} differ")));
-    // Equal events keep the keys equal, so only a snapshot needs the slow comparison of all versions.
+    // Equal events keep the keys equal, so only a snapshot needs the slow comparison of all
+    // versions.
     if part.is_some() || (one.outcome.is_none() && !have_same_records(&one.state, &other.state)) {
         lines.extend(of_states((one.server, &one.state), (other.server, &other.state)));
     }

@@ -55,7 +55,8 @@ impl ReplicaObserver {
         stats
     }
 
-    /// Compares this replica with the first one at this index, or now and then with its own snapshot.
+    /// Compares this replica with the first one at this index, or now and then with its own
+    /// snapshot.
     fn compare(&self, index: u64, own: &Arc<Replicated>) {
         let first = self.world.inner().states.first(index, own);
         // A snapshot's cost grows with the state, so the gaps grow too.
