@@ -1,7 +1,10 @@
 //! Draws the size limits. A seed's few keys would never fill a buffer, a message or a page
-//! of the real size, so the code behind each limit would never run.
+//! of the real size, so the code behind each limit would never run. The delays of threads and
+//! readers are drawn in the same way.
 
 use std::collections::BTreeMap;
+
+use ringfence_probes::hooks::{READER_MS, THREAD_MS};
 
 use super::chance::Chance;
 
@@ -29,6 +32,7 @@ const RANGES: &[(&str, u64, u64)] = &[
     ("notice-bytes-ahead", 200, 2_000),
     ("output-bytes", 16, 400),
     ("page-bytes", 4, 100),
+    (READER_MS, 10, 300),
     ("redis-batch-bytes", 16, 400),
     ("redis-pipeline-jobs", 1, 4),
     ("renewal-ids", 1, 3),
@@ -36,6 +40,7 @@ const RANGES: &[(&str, u64, u64)] = &[
     ("scan-bytes", 100, 4_000),
     ("spill-bytes", 100, 2_000),
     ("spill-versions", 1, 8),
+    (THREAD_MS, 2, 40),
     ("watch-budget-bytes", 1_000, 8_000),
     ("watch-buffer-bytes", 100, 800),
     ("watch-glance-visits", 1, 8),
@@ -54,7 +59,7 @@ const RANGES: &[(&str, u64, u64)] = &[
 ];
 
 /// A slow disk keeps up with a busy leader only if these have their real size.
-const OF_THROUGHPUT: [&str; 2] = ["merged-requests", "replicate-bytes"];
+const OF_THROUGHPUT: [&str; 3] = ["merged-requests", "replicate-bytes", THREAD_MS];
 
 /// Returns the names of all limits.
 pub fn names() -> impl Iterator<Item = &'static str> {

@@ -44,7 +44,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let applied = wait.server.and_then(|server| applications.get(&server)).map(Vec::as_slice).unwrap_or_default();
         let late = match &wait.awaited {
             Awaited::Grant { lock, session } => late_grant(facts, &weather, wait, applied, (lock, *session), findings),
-            Awaited::Events { watch } => late_events(facts, wait, applied, &facts.history.watches[*watch], findings),
+            Awaited::Events { is_prompt: false, .. } => None,
+            Awaited::Events { watch, .. } => {
+                late_events(facts, wait, applied, &facts.history.watches[*watch], findings)
+            }
             Awaited::Leader { election, observer } => {
                 late_leader(facts, wait, applied, (election, *observer), findings)
             }

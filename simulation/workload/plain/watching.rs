@@ -1,6 +1,7 @@
 //! What raw watches have in common, whichever protocol they use.
 
 use rand::RngExt;
+use ringfence_probes::hooks::{READER_MS, THREAD_MS, limit};
 
 use crate::{
     history::{Action, Answer, Awaited, Ended, OpenWait, OpenWatch, Read, Seen, Server, Wants},
@@ -48,5 +49,7 @@ pub(in crate::workload) fn record_previous(worker: &Worker, key: &str, previous:
 
 /// Records that the worker now waits for a watch's events at this server.
 pub(in crate::workload) fn await_events(worker: &Worker, watch: &OpenWatch, server: Server) -> OpenWait {
-    worker.recorder().wait(worker.me(), Some(server), Awaited::Events { watch: watch.place() })
+    // Slow readers and threads leave no bound for the time between two events.
+    let is_prompt = [READER_MS, THREAD_MS].into_iter().all(|delay| limit(delay).is_none());
+    worker.recorder().wait(worker.me(), Some(server), Awaited::Events { watch: watch.place(), is_prompt })
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
-use ringfence_probes::callers::Line;
+use ringfence_probes::{callers::Line, delays::linger, hooks::READER_MS};
 use tonic::{
     Request, Response, Status,
     codegen::{BoxFuture, BoxMessageStream, RequestExt as _, Service, http::uri::PathAndQuery},
@@ -27,6 +27,14 @@ pub fn noted<M: Any>(
         }
     };
     requests.inspect(note).boxed()
+}
+
+/// Stands in for flow control, which the simulated transport lacks.
+fn read_slowly(messages: BoxMessageStream) -> BoxMessageStream {
+    Box::pin(futures::stream::unfold(messages, |mut messages| async move {
+        linger(READER_MS).await;
+        Some((messages.next().await?, messages))
+    }))
 }
 
 /// A service whose handlers are dropped when their caller stops waiting.
@@ -70,7 +78,11 @@ where
             });
             Box::pin(received) as BoxMessageStream
         });
+        let is_watch = path.path().ends_with("/Watch");
         let answer = self.service.call((path, request));
+        if is_watch {
+            return Box::pin(async move { Ok(answer.await?.map(read_slowly)) });
+        }
         // Only unary calls carry a `Caller`. For streams, the simulated transport itself reports
         // cancellation.
         let Some(caller) = caller else { return answer };

@@ -272,3 +272,8 @@ pub fn voted(term: u64, candidate: u64) {
 pub fn received(path: &str, message: &dyn Any) {
     ask(|world| world.received(path, message));
 }
+
+/// The [limit] that is the longest wait for a blocking thread, and for its result.
+pub const THREAD_MS: &str = "thread-ms";
+/// The [limit] that is the longest time that a gRPC client takes to accept a watch's message.
+pub const READER_MS: &str = "reader-ms";

@@ -11,6 +11,8 @@
 pub mod bugs;
 #[cfg(madsim)]
 pub mod callers;
+#[cfg(madsim)]
+pub mod delays;
 pub mod effects;
 pub mod hooks;
 pub mod marks;

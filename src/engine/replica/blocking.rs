@@ -17,16 +17,15 @@ where
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }
 
-/// Runs `work` inline, because the simulation has only one thread.
+/// The simulation has only one thread, but it lets time pass before and after `work`.
 ///
 /// # Errors
 /// Never fails.
 #[cfg(madsim)]
-#[allow(clippy::unused_async, reason = "the same signature as the real one")]
 pub async fn blocking<F, T>(work: F) -> io::Result<T>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    Ok(work())
+    Ok(ringfence_probes::delays::on_thread(work).await)
 }
