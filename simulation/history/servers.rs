@@ -52,8 +52,8 @@ pub struct Entry {
     /// The state's clock after the entry, in milliseconds. `None` unless a replica reported the
     /// entry.
     pub clock_ms: Option<u64>,
-    /// The sessions that the entry opened or renewed, each with the time that the state gives it,
-    /// in milliseconds.
+    /// The sessions that the entry opened, renewed or attached, each with the time that the state
+    /// gives it, in milliseconds.
     pub remaining_ms: Vec<(u64, u64)>,
     /// The next time on the state's clock at which a session or a key expires.
     pub next_deadline_ms: Option<u64>,

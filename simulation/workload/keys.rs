@@ -24,6 +24,8 @@ impl Worker {
 /// A worker that writes keys. With `numbered`, it writes within sessions, so that the cluster
 /// recognizes retries.
 pub(super) async fn writer(mut worker: Worker, numbered: bool) {
+    #[cfg(madsim)]
+    worker.draw_retry_policy();
     let mut session: Option<Session> = None;
     let mut known = None;
     while !worker.stopped() {

@@ -132,6 +132,20 @@ impl Worker {
         }
     }
 
+    /// Sometimes gives this worker its own client, which gives up after a few attempts. Otherwise
+    /// only a long outage would show what a client reports when it gives up.
+    #[cfg(madsim)]
+    pub(super) fn draw_retry_policy(&mut self) {
+        if self.chance(0.6) {
+            return;
+        }
+        let policy = ringfence_client::RetryPolicy { attempts_max: self.rng.random_range(2..=3), ..Default::default() };
+        let endpoints = self.common.testbed.servers().into_iter().map(crate::world::endpoint);
+        let client = Client::builder(endpoints).deadline(DEADLINE_MAX).retry(policy).build().expect("valid endpoints");
+        self.shared =
+            Arc::new(ClientState { me: self.me(), client, pinned: Mutex::default(), seen: AtomicU64::new(0) });
+    }
+
     /// Returns a client that knows only this server, until the client discovers the other servers.
     pub(super) fn at(&mut self, server: u64) -> Client {
         let deadline = self.deadline();

@@ -91,7 +91,12 @@ impl Observer for ReplicaObserver {
             let is_alive = |(id, _): &&(u64, u64)| state.read(&Session(SessionId(*id))).is_ok();
             let alive = news.opened.iter().filter(is_alive).copied().collect();
             let remaining = |id: &u64| Some((*id, state.read(&Session(SessionId(*id))).ok()?.remaining_ms));
-            let touched = news.opened.iter().map(|(id, _)| id).chain(&news.renewed);
+            let touched = news
+                .opened
+                .iter()
+                .map(|(id, _)| id)
+                .chain(&news.renewed)
+                .chain(news.attached.iter().map(|(id, ..)| id));
             let remaining_ms = touched.filter_map(remaining).collect();
             let (clock_ms, next_deadline_ms) = (Some(stats.clock_ms), stats.next_deadline_ms);
             recorder.entry(index, Entry { clock_ms, alive, remaining_ms, next_deadline_ms, ..news });

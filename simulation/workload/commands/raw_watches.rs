@@ -32,6 +32,7 @@ struct Reading {
     open: OpenWatch,
     /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
+    from: u64,
     wants_previous: bool,
     /// Set from the confirmation of the watch until its end.
     waiting: Option<OpenWait>,
@@ -62,7 +63,14 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
             let (create, open) = create(&mut worker, id);
             readings.insert(
                 id,
-                Reading { open, snapshot: Vec::new(), wants_previous: create.prev_kv, waiting: None, over: false },
+                Reading {
+                    open,
+                    snapshot: Vec::new(),
+                    from: create.start_revision,
+                    wants_previous: create.prev_kv,
+                    waiting: None,
+                    over: false,
+                },
             );
             asked.push((Duration::ZERO, Request::Create(create)));
         }
@@ -129,7 +137,7 @@ async fn said(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut
 
 impl Reading {
     fn take(&mut self, worker: &Worker, server: u64, response: Response) {
-        let Self { open, snapshot, wants_previous, waiting, over } = self;
+        let Self { open, snapshot, from, wants_previous, waiting, over } = self;
         match response {
             Response::Snapshot(part) => {
                 snapshot.extend(part.kvs.iter().map(seen));
@@ -151,6 +159,10 @@ impl Reading {
             Response::Canceled(end) => {
                 *over = true;
                 *waiting = None;
+                // The member promises that a watch which resumes there misses nothing.
+                if end.next_revision > (*from).max(1) {
+                    open.told(Told::Progress { revision: end.next_revision - 1 });
+                }
                 open.told(match end.reason() {
                     Reason::Compacted | Reason::Slow => Told::Compacted { oldest: end.compacted_revision + 1 },
                     reason => Told::Failed(format!("{reason:?}")),
