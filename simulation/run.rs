@@ -336,6 +336,8 @@ fn weights(schedule: &Schedule) -> Weights {
         (Profile::Redis, false) => weights.beside_redis(!schedule.seed.is_multiple_of(3)),
         (Profile::Sets, true) => weights.without_workers().beside_sets(),
         (Profile::Sets, false) => weights.beside_sets(),
+        // The other seeds keep one subject, where no worker can hide another's fault.
+        (_, true) if !schedule.seed.is_multiple_of(3) => weights.broadened(&mut rng),
         _ => weights,
     }
 }

@@ -412,6 +412,11 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
+    /// A server gets heartbeats, but no entries. So it keeps its clients, and may need a snapshot.
+    Behind = "behind" in Moments {
+        whom: Whom,
+        ms: Ms,
+    }
     /// All servers are cut off from each other. The leader's links are repaired first, so that it
     /// usually stays leader in the same term.
     Leaderless = "leaderless" in Moments {

@@ -85,7 +85,8 @@ impl Schedule {
 /// Cuts the member off for long enough to miss entries that get purged, but not so long that its
 /// callers move to another member.
 fn falls_behind(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
-    vec![Fault::Apart { whom: Whom::There, ms: Ms(chance.between(800, 4000)) }]
+    let (whom, ms) = (Whom::There, Ms(chance.between(800, 4000)));
+    vec![if chance.percent(50) { Fault::Apart { whom, ms } } else { Fault::Behind { whom, ms } }]
 }
 
 fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {

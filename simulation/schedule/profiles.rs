@@ -106,8 +106,13 @@ impl Profile {
     pub fn of_seed(seed: u64) -> Profile {
         let mut turns = Self::all().flat_map(|profile| std::iter::repeat_n(profile, profile.share()));
         let patterns = Vec::from_iter(Self::all().filter(|profile| matches!(profile, Profile::Fleet(_))));
-        // The stride gives even a few consecutive seeds a mix of profiles.
-        turns.nth((seed % 40 * 17 % 40) as usize).unwrap_or(patterns[(seed / 40 % patterns.len() as u64) as usize])
+        turns.nth(Self::turn(seed) as usize).unwrap_or(patterns[(seed / 40 % patterns.len() as u64) as usize])
+    }
+
+    /// A seed's place among the profiles' forty turns. The stride gives even a few consecutive
+    /// seeds a mix of profiles.
+    pub(super) fn turn(seed: u64) -> u64 {
+        seed % 40 * 17 % 40
     }
 
     fn share(self) -> usize {

@@ -68,6 +68,7 @@ impl Fault {
             Remove { .. } => format!("{it} leaves the cluster"),
             Replace { .. } => format!("a new server replaces {it}"),
             Transfer { .. } => format!("leadership is handed to {it}"),
+            Behind { ms, .. } => format!("{it} gets heartbeats but no entries for {ms}"),
             Apart { ms, .. } => format!("{it} is cut off from the other servers for {ms}"),
             Leaderless { ms } => format!("all servers are cut off from each other for {ms}"),
             SlowConfirm { by_ms, ms, .. } => format!("for {ms}, the reads of {it} are confirmed {by_ms} late"),

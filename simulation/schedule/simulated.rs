@@ -310,6 +310,12 @@ impl Target for SimulatedTarget {
                 injection.sleep(ms).await;
                 world.confirm_time(id, Duration::ZERO);
             }
+            (Fault::Behind { ms, .. }, Some(id)) => {
+                record.effective(world.is_up(id));
+                world.withhold_entries(id, true);
+                injection.sleep(ms).await;
+                world.withhold_entries(id, false);
+            }
             (Fault::Busy { ms, .. }, Some(id)) => {
                 record.effective(world.leader() == Some(id));
                 for _ in (0..ms.0 / BUSY_GAP.0).take_while(|_| !injection.over()) {

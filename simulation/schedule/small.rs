@@ -8,7 +8,7 @@ use super::{
 
 /// One seed in this many is long. It shares no factor with the cycle of the profiles, so that each
 /// profile gets long seeds.
-const LONG_EVERY: u64 = 41;
+const LONG_EVERY: u64 = 83;
 /// A pattern needs this long to show its work.
 const FLEET_SECONDS: u32 = 30;
 /// The cluster starts in this time.
@@ -81,13 +81,16 @@ impl Schedule {
         let mut faults = Vec::new();
         // Tight bounds need calm, and the other protocols run only in their profiles.
         let is_protocol = matches!(profile, Profile::ZooKeeper | Profile::Redis);
-        match chance.within(0..10) {
+        // Taking turns gives even a profile's few seeds in a short run each of these cases.
+        match (Profile::turn(seed) * 3 + seed / 40) % 10 {
             _ if profile == Profile::Calm => {}
-            0..3 if is_protocol => {}
-            3..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
+            0..2 if is_protocol => {}
+            3..7 if is_protocol => schedule.laggards(&mut chance, &mut faults),
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
-            0..2 if matches!(profile, Profile::Default | Profile::Storm | Profile::Five | Profile::Sets) => {
+            0..4 if !is_protocol
+                && !matches!(profile, Profile::Moments | Profile::Disk | Profile::Mishaps | Profile::Lies) =>
+            {
                 schedule.laggards(&mut chance, &mut faults)
             }
             _ => schedule.small_faults(&mut chance, &mut faults),
@@ -100,10 +103,13 @@ impl Schedule {
     /// Half of these seeds have other faults too, so that snapshots carry changes of leaders and
     /// voters.
     fn laggards(&mut self, chance: &mut Chance, faults: &mut Vec<(When, Fault)>) {
-        (self.snapshot_entries, self.keep_entries) = (chance.between(4, LAGGARDS_ENTRIES_MAX), 0);
+        (self.snapshot_entries, self.keep_entries) = (chance.between(6, LAGGARDS_ENTRIES_MAX), 0);
         for at in (QUIET_MS..self.millis() - QUIET_MS).step_by(1_500) {
             let (whom, ms) = (Whom::Follower(chance.within(1..=2)), Ms(chance.between(400, 1_200)));
-            faults.push((When::At(at), Fault::Apart { whom, ms }));
+            faults.push((
+                When::At(at),
+                if chance.percent(70) { Fault::Behind { whom, ms } } else { Fault::Apart { whom, ms } },
+            ));
         }
         if self.profile == Profile::Members || chance.percent(50) {
             let kept = (self.snapshot_entries, self.keep_entries);
@@ -132,6 +138,7 @@ impl Schedule {
         if self.profile == Profile::Sets && chance.percent(50) {
             self.lost_requeues(faults);
         }
+        self.everyday_faults(faults);
         self.lapses(faults);
         self.choppy_connections(faults);
         self.choppy_links(faults);
@@ -142,6 +149,23 @@ impl Schedule {
             Profile::Lies => self.lie(faults),
             Profile::Default | Profile::Storm if chance.percent(30) => self.upgrade(faults),
             _ => {}
+        }
+    }
+
+    /// Adds what every cluster meets: a deploy, a crashed leader, and a follower that applies late.
+    /// They cost little of a seed's time, and most mistakes need one of them.
+    fn everyday_faults(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "everyday");
+        let whom = Whom::Server(chance.between(1, self.servers.into()));
+        let down_ms = Ms(chance.log_uniform(20, 400));
+        let all = [
+            Fault::Stop { whom, down_ms },
+            Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms },
+            Fault::SlowApply { whom: Whom::Follower(1), by_ms: Ms(chance.log_uniform(20, 200)), ms: Ms(3_000) },
+        ];
+        for fault in all {
+            let at = chance.between(2 * QUIET_MS, self.millis() - QUIET_MS);
+            faults.extend(chance.percent(50).then_some((When::At(at), fault)));
         }
     }
 

@@ -150,7 +150,7 @@ impl Weights {
             ttl_ms_max: log_uniform(rng, 600.0, 2_500.0),
             ..Self::draw(rng).without_workers()
         };
-        let Self {
+        let [
             lockers,
             candidates,
             observers,
@@ -161,10 +161,6 @@ impl Weights {
             describers,
             compactors,
             breakers,
-            ..
-        } = &mut weights;
-        let mut commands = Commands::default();
-        let Commands {
             transactors,
             claimers,
             connected,
@@ -178,7 +174,7 @@ impl Weights {
             stragglers,
             holders,
             rereaders,
-        } = &mut commands;
+        ] = weights.counts();
         // The first kind of each subject always runs, and each other kind in half the seeds.
         let kinds = match rng.random_range(0..9) {
             0 => vec![lockers, breakers, describers, lookers, archivists, operators, watchers],
@@ -196,9 +192,76 @@ impl Weights {
         }
         // Watchers and compactors wake no waiter, so they can accompany any subject.
         weights.compactors += u64::from(rng.random_bool(0.3));
-        commands.raw_watchers += u64::from(rng.random_bool(0.5));
+        weights.commands.raw_watchers += u64::from(rng.random_bool(0.5));
         weights.watchers += u64::from(rng.random_bool(0.3));
-        Self { commands, ..weights }
+        weights
+    }
+
+    /// Adds two more subjects, on two locks of different modes. An idle cluster costs much of a
+    /// small seed's time, so each fault should meet much work.
+    #[must_use]
+    pub fn broadened(mut self, rng: &mut impl Rng) -> Self {
+        for mut other in [Self::draw_small(rng), Self::draw_small(rng)] {
+            for (own, more) in self.counts().into_iter().zip(other.counts()) {
+                *own = (*own).max(*more).min(3);
+            }
+        }
+        // Nearly every promise shows in these kinds.
+        self.writers = self.writers.max(2);
+        self.lockers = self.lockers.max(3);
+        self.commands.raw_watchers = self.commands.raw_watchers.max(2);
+        self.commands.operators = u64::from(rng.random_bool(0.5));
+        self.numbered = self.numbered.clamp(0.5, 0.8);
+        self.by_etcd = self.by_etcd.max(0.4);
+        self.locks = vec![Sharing::Exclusive, Sharing::Readers(0.6), Sharing::Permits(rng.random_range(2..=3))];
+        self.locks.rotate_left(rng.random_range(0..3));
+        self.locks.truncate(2);
+        self.calls_per_second *= 1.5;
+        self
+    }
+
+    /// The number of workers of each kind.
+    fn counts(&mut self) -> [&mut u64; 23] {
+        let Commands {
+            transactors,
+            claimers,
+            connected,
+            ruled,
+            operators,
+            raw_watchers,
+            archivists,
+            contenders,
+            lookers,
+            resenders,
+            stragglers,
+            holders,
+            rereaders,
+        } = &mut self.commands;
+        [
+            &mut self.lockers,
+            &mut self.candidates,
+            &mut self.observers,
+            &mut self.mortals,
+            &mut self.writers,
+            &mut self.readers,
+            &mut self.watchers,
+            &mut self.describers,
+            &mut self.compactors,
+            &mut self.breakers,
+            transactors,
+            claimers,
+            connected,
+            ruled,
+            operators,
+            raw_watchers,
+            archivists,
+            contenders,
+            lookers,
+            resenders,
+            stragglers,
+            holders,
+            rereaders,
+        ]
     }
 
     /// Keeps the names and the pace, for the workers that a profile adds.

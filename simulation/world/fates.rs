@@ -11,7 +11,7 @@ use std::{
 };
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use ringfence_probes::hooks::{Fate, Message, Transit};
+use ringfence_probes::hooks::{Fate, Message, THREAD_MS, Transit};
 
 use super::plan::Plan;
 use crate::history::{Machine, Time};
@@ -77,6 +77,8 @@ pub struct Disturbance {
 pub(super) struct Net {
     chance: SmallRng,
     round_trip: Duration,
+    /// The longest time that a blocking thread adds, as when the leader reads its log.
+    thread_time: Duration,
     kbit_per_s: u64,
     /// When each link between servers has sent all its bytes.
     busy_until: BTreeMap<(u64, u64), Duration>,
@@ -95,6 +97,8 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
+    /// The servers to which streams of entries and snapshots break.
+    pub(super) behind: BTreeSet<u64>,
     /// The time that each of a snapshot's first chunks takes.
     pub(super) snapshot_gap: Duration,
     /// The active faults of connections.
@@ -119,6 +123,7 @@ impl Net {
         Self {
             chance,
             round_trip: plan.round_trip,
+            thread_time: 2 * Duration::from_millis(plan.limits.get(THREAD_MS).map_or(0, |ms| *ms as u64)),
             kbit_per_s: plan.kbit_per_s,
             busy_until: BTreeMap::new(),
             round_trips: BTreeMap::new(),
@@ -128,6 +133,7 @@ impl Net {
             applies: BTreeMap::new(),
             confirmations: BTreeMap::new(),
             cut: BTreeSet::new(),
+            behind: BTreeSet::new(),
             narrow: BTreeSet::new(),
             snapshot_gap: Duration::ZERO,
             disturbances: Vec::new(),
@@ -144,8 +150,11 @@ impl Net {
         let sync = self.syncs.values().copied().max().unwrap_or_default();
         let apply = self.applies.values().copied().max().unwrap_or_default();
         (
-            self.round_trip + slowest + late + sync + apply,
-            odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty() || !self.snapshot_gap.is_zero(),
+            self.round_trip + self.thread_time + slowest + late + sync + apply,
+            odds.lose + odds.lose_answer + odds.hang > 0.0
+                || !self.narrow.is_empty()
+                || !self.behind.is_empty()
+                || !self.snapshot_gap.is_zero(),
         )
     }
 
@@ -203,6 +212,9 @@ impl Net {
         }
         if matches!(message.kind, "stream" | "snapshot" | "ping") && self.narrow.contains(&(from, to)) {
             return Fate::Hang;
+        }
+        if matches!(message.kind, "stream" | "snapshot") && self.behind.contains(&message.to) {
+            return Fate::Lose;
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages

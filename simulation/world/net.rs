@@ -40,6 +40,15 @@ impl World {
         self.note_weather();
     }
 
+    /// Breaks every stream of entries or snapshots to a server, or ends that.
+    pub fn withhold_entries(&self, id: u64, withheld: bool) {
+        match withheld {
+            true => self.inner().net.behind.insert(id),
+            false => self.inner().net.behind.remove(&id),
+        };
+        self.note_weather();
+    }
+
     /// Makes each of a snapshot's first chunks take this long. Zero ends that.
     pub fn slow_snapshots(&self, gap: Duration) {
         self.inner().net.snapshot_gap = gap;
