@@ -85,7 +85,7 @@ impl Schedule {
         match (Profile::turn(seed) * 3 + seed / 40) % 10 {
             _ if profile == Profile::Calm => {}
             0..2 if is_protocol => {}
-            3..7 if is_protocol => schedule.laggards(&mut chance, &mut faults),
+            2..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
             0..4 if !is_protocol
@@ -108,7 +108,7 @@ impl Schedule {
             let (whom, ms) = (Whom::Follower(chance.within(1..=2)), Ms(chance.between(400, 1_200)));
             faults.push((
                 When::At(at),
-                if chance.percent(70) { Fault::Behind { whom, ms } } else { Fault::Apart { whom, ms } },
+                if chance.percent(70) { Fault::Behind { whom, ms: Ms(ms.0 / 2) } } else { Fault::Apart { whom, ms } },
             ));
         }
         if self.profile == Profile::Members || chance.percent(50) {
@@ -160,6 +160,7 @@ impl Schedule {
         let down_ms = Ms(chance.log_uniform(20, 400));
         let all = [
             Fault::Stop { whom, down_ms },
+            Fault::Stop { whom: Whom::Follower(2), down_ms },
             Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms },
             Fault::SlowApply { whom: Whom::Follower(1), by_ms: Ms(chance.log_uniform(20, 200)), ms: Ms(3_000) },
         ];

@@ -208,8 +208,8 @@ impl Weights {
         }
         // Nearly every promise shows in these kinds.
         self.writers = self.writers.max(2);
-        self.lockers = self.lockers.max(3);
-        self.commands.raw_watchers = self.commands.raw_watchers.max(2);
+        self.lockers = 4;
+        self.commands.raw_watchers = 3;
         self.commands.operators = u64::from(rng.random_bool(0.5));
         self.numbered = self.numbered.clamp(0.5, 0.8);
         self.by_etcd = self.by_etcd.max(0.4);

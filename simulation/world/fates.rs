@@ -97,7 +97,7 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
-    /// The servers to which streams of entries and snapshots break.
+    /// The servers to which streams of entries hang.
     pub(super) behind: BTreeSet<u64>,
     /// The time that each of a snapshot's first chunks takes.
     pub(super) snapshot_gap: Duration,
@@ -213,8 +213,9 @@ impl Net {
         if matches!(message.kind, "stream" | "snapshot" | "ping") && self.narrow.contains(&(from, to)) {
             return Fate::Hang;
         }
-        if matches!(message.kind, "stream" | "snapshot") && self.behind.contains(&message.to) {
-            return Fate::Lose;
+        if message.kind == "stream" && self.behind.contains(&message.to) {
+            // openraft keeps a follower's entries until its stream fails, here by a timeout.
+            return Fate::Hang;
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages

@@ -1,10 +1,14 @@
 //! For each recent log index, keeps the state of the first replica that reached the index. The
 //! other replicas are compared with that state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    mem::{Discriminant, discriminant},
+    sync::Arc,
+};
 
 use ringfence_core::{
-    Outcome, State,
+    Outcome, Refusal, Reply, State,
     query::{Memory, Stats, StatsAnswer},
 };
 
@@ -13,6 +17,7 @@ use ringfence_core::{
 const STATES_MAX: usize = 1000;
 /// Maximum number of differences to record. Once two states differ, all later ones do too.
 const DIFFERENCES_MAX: u32 = 3;
+const RARE_MAX: u32 = 6;
 
 /// All that one server has replicated at one index.
 pub(super) struct Replicated {
@@ -28,6 +33,8 @@ pub(super) struct Replicated {
 #[derive(Default)]
 pub(super) struct FirstStates {
     by_index: BTreeMap<u64, Arc<Replicated>>,
+    /// How often each kind of reply or refusal has occurred.
+    replies: HashMap<Result<Discriminant<Reply>, Discriminant<Refusal>>, u32>,
     pub(super) differences: u32,
 }
 
@@ -40,6 +47,18 @@ impl FirstStates {
 
     pub(super) fn newest_stats(&self) -> StatsAnswer {
         self.by_index.values().next_back().and_then(|first| first.state.read(&Stats).ok()).unwrap_or_default()
+    }
+
+    /// Counts an entry's replies. Returns true if one is of a kind that is still rare in this
+    /// world.
+    pub(super) fn has_rare_reply(&mut self, outcome: &Outcome) -> bool {
+        let mut is_rare = false;
+        for reply in &outcome.replies {
+            let times = self.replies.entry(reply.as_ref().map(discriminant).map_err(discriminant)).or_default();
+            *times += 1;
+            is_rare |= *times <= RARE_MAX;
+        }
+        is_rare
     }
 
     /// Returns what the first server had at this index. Returns `None` if `own` is the first, or if

@@ -40,7 +40,7 @@ impl World {
         self.note_weather();
     }
 
-    /// Breaks every stream of entries or snapshots to a server, or ends that.
+    /// Lets every stream of entries to a server hang, or ends that.
     pub fn withhold_entries(&self, id: u64, withheld: bool) {
         match withheld {
             true => self.inner().net.behind.insert(id),

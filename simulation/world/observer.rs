@@ -61,9 +61,12 @@ impl ReplicaObserver {
         let first = self.world.inner().states.first(index, own);
         // A snapshot's cost grows with the state, so the gaps grow too.
         let is_due = index.is_multiple_of((index / SNAPSHOTS_PER_DOUBLING).next_power_of_two().max(SNAPSHOT_GAP_MIN));
+        let is_unusual = |outcome| self.world.inner().states.has_rare_reply(outcome);
         let (other, what) = match first {
             Some(first) => (first.server, difference::between(own, &first)),
-            None if is_due => (own.server, difference::after_snapshot(own)),
+            None if is_due || own.outcome.as_ref().is_some_and(is_unusual) => {
+                (own.server, difference::after_snapshot(own))
+            }
             None => return,
         };
         if !what.is_empty() {
