@@ -192,7 +192,9 @@ def test_every_signal_reaches_the_caller(cluster, name, python):
                 pass
         assert not swallowed, swallowed[0].exc_value
         ringfence._engine.process().monitor("an unknown operation", {}, lambda _: sys.exit())
-        print("token", client.lock(name, on_lost=lambda _: lost.set()).acquire().token)
+        token = client.lock(name, on_lost=lambda _: lost.set()).acquire().token
+        # One write, because the other thread logs to the same pipe just now.
+        sys.stdout.write(f"\\ntoken {token}\\n")
         lost.wait()
     """)
     revoke(cluster, name, program.until("token"))
