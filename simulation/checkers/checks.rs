@@ -37,6 +37,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
         Seeds::Usual,
         &[
             "deadlines: never early",
+            "dismissals",
             "durability: writes",
             "elections",
             "fenced_register: register",

@@ -14,6 +14,7 @@ mod checks;
 mod commit_waits;
 mod coordination;
 mod deadlines;
+mod dismissals;
 mod durability;
 mod elections;
 mod facts;
@@ -117,6 +118,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("one_owner", "owners never conflict, in the log or in clients' beliefs", one_owner::check),
     ("holds", "a holder's news is about its own claim, and was true during the call", holds::check),
     ("looks", "lists and descriptions of locks and sessions show the revision that they name", looks::check),
+    ("dismissals", "no member calls a live session gone", dismissals::check),
     ("lock_history", "the lock history agrees with the log", lock_history::check),
     ("queue_order", "no waiter is overtaken or forgotten", queue_order::check),
     ("told_in_time", "a waiter soon learns of its grant, and an observer of the leader", told_in_time::check),

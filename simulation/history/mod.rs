@@ -84,6 +84,9 @@ pub struct History {
     pub beliefs: Vec<Belief>,
     /// The acknowledged renewals of sessions, in order of acknowledgement.
     pub renewals: Vec<Renewed>,
+    /// The answers to raw renewals while their leases lasted: the time, the session, and whether it
+    /// was alive.
+    pub timely_renewals: Vec<(Time, u64, bool)>,
     /// The leases that holders trusted, in order of time.
     pub trusts: Vec<Trust>,
     /// The timestamps that leaders proposed, in order of time.

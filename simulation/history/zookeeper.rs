@@ -22,6 +22,8 @@ pub struct Connection {
     pub pings: Vec<Time>,
     /// The time at which the client read the answer to each ping.
     pub pongs: Vec<Time>,
+    /// The zxid in each of those answers.
+    pub pong_zxids: Vec<u64>,
 }
 
 /// A message, or the conclusion that the client drew from a message.

@@ -15,6 +15,8 @@ const FLEET_SECONDS: u32 = 30;
 const QUIET_MS: u64 = 1_000;
 /// Only seeds with lagging followers take a snapshot after so few entries.
 const LAGGARDS_ENTRIES_MAX: u64 = 12;
+/// A member waits at most 5 s for a leader, or for its own state.
+const BEYOND_TIMEOUTS: Ms = Ms(6_000);
 /// The families to draw from. Changes of leader expose the most mistakes.
 const FAMILIES: [(Family, usize); 6] = [
     (Family::Process, 4),
@@ -85,7 +87,7 @@ impl Schedule {
         match (Profile::turn(seed) * 3 + seed / 40) % 10 {
             _ if profile == Profile::Calm => {}
             0..2 if is_protocol => {}
-            2..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
+            0..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
             0..4 if !is_protocol
@@ -152,8 +154,8 @@ impl Schedule {
         }
     }
 
-    /// Adds what every cluster meets: a deploy, a crashed leader, and a follower that applies late.
-    /// They cost little of a seed's time, and most mistakes need one of them.
+    /// Adds what every cluster meets: a deploy, a paused or crashed leader, and a follower that
+    /// applies late. They cost little of a seed's time, and most mistakes need one of them.
     fn everyday_faults(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "everyday");
         let whom = Whom::Server(chance.between(1, self.servers.into()));
@@ -161,13 +163,17 @@ impl Schedule {
         let all = [
             Fault::Stop { whom, down_ms },
             Fault::Stop { whom: Whom::Follower(2), down_ms },
+            Fault::Pause { whom: Whom::Leader, ms: Ms(3 * self.election_ms) },
             Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms },
             Fault::SlowApply { whom: Whom::Follower(1), by_ms: Ms(chance.log_uniform(20, 200)), ms: Ms(3_000) },
         ];
         for fault in all {
             let at = chance.between(2 * QUIET_MS, self.millis() - QUIET_MS);
-            faults.extend(chance.percent(50).then_some((When::At(at), fault)));
+            faults.extend(chance.percent(40).then_some((When::At(at), fault)));
         }
+        // The code behind a member's own timeouts runs only if a fault outlasts them.
+        let hangs = Fault::SlowApply { whom: Whom::Follower(2), by_ms: BEYOND_TIMEOUTS, ms: Ms(200) };
+        faults.extend(chance.percent(20).then_some((When::At(QUIET_MS * 3 / 2), hangs)));
     }
 
     /// In some seeds, keeps breaking the clients' connections, so that streams resume often.

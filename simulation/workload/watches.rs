@@ -96,7 +96,7 @@ async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f
         to_the_end(worker, &mut reading).await;
         return 0;
     }
-    let life = worker.time(100.0, 30_000.0);
+    let life = worker.time(100.0, if worker.common.weights.is_small { 4_000.0 } else { 30_000.0 });
     let until = tokio::time::Instant::now() + life;
     loop {
         let left = until.saturating_duration_since(tokio::time::Instant::now());

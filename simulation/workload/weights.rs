@@ -208,8 +208,10 @@ impl Weights {
         }
         // Nearly every promise shows in these kinds.
         self.writers = self.writers.max(2);
+        self.readers = self.readers.max(2);
+        self.watchers = 3;
         self.lockers = 4;
-        self.commands.raw_watchers = 3;
+        self.commands.raw_watchers = 2;
         self.commands.operators = u64::from(rng.random_bool(0.5));
         self.numbered = self.numbered.clamp(0.5, 0.8);
         self.by_etcd = self.by_etcd.max(0.4);

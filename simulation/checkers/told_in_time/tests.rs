@@ -95,3 +95,20 @@ fn a_late_notification_of_a_new_value_is_rejected() {
     accepts(check, &told_at(3 * SECOND + SECOND / 4));
     rejects(check, &told_at(4 * SECOND), "wasn't told of \"new\"");
 }
+
+#[test]
+fn a_watcher_that_hears_nothing_of_an_event_is_rejected() {
+    // Revision 3 is applied at 12 s.
+    let told_at = |second: u64, is_prompt| {
+        let mut history = granted(Some(1), 30);
+        history.waits[0].awaited = Awaited::Events { watch: 0, is_prompt };
+        let told = vec![(second * SECOND, Told::Progress { revision: 3 })];
+        let (prefix, wants) = (String::new(), Wants::All);
+        history.watches =
+            vec![Watch { client: 1, start: 0, prefix, from: 3, snapshot: false, wants, told, to_the_end: false }];
+        history
+    };
+    accepts(check, &told_at(12, true));
+    rejects(check, &told_at(13, true), "wasn't told of revision 3");
+    accepts(check, &told_at(13, false));
+}

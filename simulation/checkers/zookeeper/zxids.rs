@@ -13,6 +13,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let mut seen = connection.last_zxid;
         for call in calls::of_connection(connection) {
             let Some(Reply { at, zxid, .. }) = call.reply else { continue };
+            let pongs = connection.pongs.iter().zip(&connection.pong_zxids).take_while(|(then, _)| **then < at);
+            seen = pongs.fold(seen, |seen, (_, zxid)| seen.max(*zxid));
             let applied = |at| facts.newest_at(at).unwrap_or_default();
             findings.judged("zk_zxids: order");
             findings.judged_if("zk_zxids: sync", *call.request == Request::Sync);

@@ -13,7 +13,7 @@ use ringfence_proto::v1::{
 use tonic::{Status, transport::Endpoint};
 
 use crate::{
-    history::{OpenWait, OpenWatch, Seen, Told, Version, Wants},
+    history::{Action, Answer, Ended, OpenCall, OpenWait, OpenWatch, Read, Seen, Told, Version, Wants},
     techniques::Technique,
     workload::{
         draw,
@@ -33,6 +33,8 @@ struct Reading {
     /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
     from: u64,
+    /// A read of no keys, which stands for the start of a watch from the present.
+    beginning: Option<OpenCall>,
     wants_previous: bool,
     /// Set from the confirmation of the watch until its end.
     waiting: Option<OpenWait>,
@@ -61,12 +63,15 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
         let mut asked = TimedRequests::new();
         for id in 1..=draw::count(&mut worker.rng, 1, 3) {
             let (create, open) = create(&mut worker, id);
+            let nothing = Action::List { prefix: "nothing/".to_owned(), read: Read::Linearizable };
+            let beginning = (create.start_revision == 0).then(|| worker.begin(nothing));
             readings.insert(
                 id,
                 Reading {
                     open,
                     snapshot: Vec::new(),
                     from: create.start_revision,
+                    beginning,
                     wants_previous: create.prev_kv,
                     waiting: None,
                     over: false,
@@ -137,7 +142,7 @@ async fn said(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut
 
 impl Reading {
     fn take(&mut self, worker: &Worker, server: u64, response: Response) {
-        let Self { open, snapshot, from, wants_previous, waiting, over } = self;
+        let Self { open, snapshot, from, beginning, wants_previous, waiting, over } = self;
         match response {
             Response::Snapshot(part) => {
                 snapshot.extend(part.kvs.iter().map(seen));
@@ -168,7 +173,13 @@ impl Reading {
                     reason => Told::Failed(format!("{reason:?}")),
                 });
             }
-            Response::Created(_) => *waiting = Some(await_events(worker, open, server)),
+            Response::Created(created) => {
+                *waiting = Some(await_events(worker, open, server));
+                // A watch from the present begins where a linearizable read would.
+                if let Some((read, revision)) = beginning.take().zip(created.start_revision.checked_sub(1)) {
+                    read.end(Ended::Ok(Answer::Read { found: Vec::new(), revision }));
+                }
+            }
         }
     }
 }

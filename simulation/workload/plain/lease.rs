@@ -106,7 +106,8 @@ impl Drop for Lease {
 
 /// Renews the lease until it ends, rotating through all servers and both APIs.
 async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, first: usize) {
-    let mut pause = ttl / 3;
+    // etcd's clients renew a new lease at once, often at a member that doesn't have it yet.
+    let mut pause = if first == 3 { ttl / 3 } else { Duration::ZERO };
     for turn in first.. {
         tokio::time::sleep(pause).await;
         let (servers, sent) = (testbed.servers(), Sent::now(&testbed));
@@ -119,6 +120,10 @@ async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, 
         // lost.
         if hooks::local_ns() >= until.load(Ordering::Relaxed) {
             return;
+        }
+        if let Ok(Some(is_alive)) = answer {
+            let now = testbed.recorder().now();
+            testbed.recorder().add(|history| history.timely_renewals.push((now, id, is_alive)));
         }
         match answer {
             Ok(Some(true)) => until.store(sent.answered(id, ttl), Ordering::Relaxed),

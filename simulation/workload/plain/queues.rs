@@ -60,6 +60,9 @@ const WAYS: [Way; 7] = [
 /// A timeout that is far longer than a grant may take to reach its caller.
 const LONG_PATIENCE: Duration = Duration::from_secs(25);
 
+/// With this timeout, the member gives up before its caller does.
+const BEYOND_TIMEOUTS: Duration = Duration::from_secs(6);
+
 /// A place in a queue, held by an owner or a waiter.
 struct Place {
     name: String,
@@ -120,7 +123,8 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
 impl Worker {
     /// Returns a handle to a random server.
     pub(in crate::workload) fn new_grpc_caller(&mut self) -> GrpcCaller {
-        GrpcCaller { server: self.any_server().unwrap_or(1), patience: self.deadline() }
+        let patience = if self.chance(0.4) { BEYOND_TIMEOUTS } else { self.deadline() };
+        GrpcCaller { server: self.any_server().unwrap_or(1), patience }
     }
 }
 

@@ -190,11 +190,15 @@ impl Client<'_> {
         Some(())
     }
 
+    pub async fn ping(&mut self) -> Option<()> {
+        self.recorded.update(|connection, at| connection.pings.push(at));
+        self.socket.write(|out| Ping.encode(xid::PING, out)).await
+    }
+
     /// Waits for one reply or event, for at most `patience`. May return early without a message.
     async fn receive(&mut self, patience: Duration) -> Option<Option<Message>> {
         if self.socket.last_sent.elapsed() >= PING_AFTER {
-            self.recorded.update(|connection, at| connection.pings.push(at));
-            self.socket.write(|out| Ping.encode(xid::PING, out)).await?;
+            self.ping().await?;
         }
         let patience = patience.min(PING_AFTER.saturating_sub(self.socket.last_sent.elapsed()));
         let Ok(body) = timeout(patience, self.socket.read()).await else { return Some(None) };
@@ -221,7 +225,10 @@ impl Client<'_> {
                 return Some(Message::Event(kind, event.path));
             }
             (None, _) if xid == xid::PING => {
-                self.recorded.update(|connection, at| connection.pongs.push(at));
+                self.recorded.update(|connection, at| {
+                    connection.pongs.push(at);
+                    connection.pong_zxids.push(u64::try_from(zxid).unwrap_or_default());
+                });
                 return None;
             }
             (None, _) => Answer::Done,

@@ -33,6 +33,11 @@ async fn bursts(worker: &mut Worker, client: &mut Client<'_>) -> Option<()> {
             false => (0..=worker.below(8)).map(|_| request(worker)).collect(),
         };
         client.send(requests).await?;
+        if worker.chance(0.3) {
+            // A ping overtakes the requests that are still under way.
+            client.listen(worker.time(1.0, 30.0), |_| false).await?;
+            client.ping().await?;
+        }
         if worker.stopped() || worker.chance(0.1) {
             return Some(());
         }
