@@ -77,5 +77,9 @@ pub(super) fn draw(seed: u64, has_busy_leader: bool) -> Limits {
             limits.insert(name, chance.log_uniform(least, most) as usize);
         }
     }
+    // A slow thread that reads the log entry by entry couldn't keep up with any load.
+    if limits.contains_key(THREAD_MS) {
+        limits.retain(|name, _| !["apply-bytes", "replicate-bytes"].contains(name));
+    }
     limits
 }

@@ -156,9 +156,13 @@ fn late_events(
         Told::Compacted { .. } | Told::Failed(_) => (*at, None),
     });
     for (at, reached) in messages.chain([(wait.until, None)]) {
-        if let Some(received) = received.filter(|_| at > since + NOTICE_MAX) {
+        let then = at.saturating_sub(NOTICE_MAX);
+        let known = applied[..applied.partition_point(|applied| applied.at <= then)].last().map(|last| last.revision);
+        // A server that lags may hold a stream up, while it waits for the writes that it has
+        // acknowledged.
+        if let Some((received, known)) = received.zip(known).filter(|_| then > since && known >= facts.newest_at(then))
+        {
             findings.judged_if("told_in_time: watchers", !is_excused(facts.history, wait, at));
-            let known = applied[..applied.partition_point(|applied| applied.at + NOTICE_MAX < at)].last()?.revision;
             let newer = &facts.versions[facts.versions.partition_point(|(_, version)| version.revision <= received)..];
             let mut due = newer.iter().map(|(_, version)| *version).take_while(|version| version.revision <= known);
             if let Some(event) = due.find(|version| version.key.starts_with(&watch.prefix) && watch.wants.has(version))
