@@ -20,6 +20,8 @@ use crate::{
 };
 
 const DEADLINE: Duration = Duration::from_secs(8);
+/// A new leader finishes an abandoned change of voters within this time.
+const ABSENCE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The time after which the operator gives up an optional change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -164,7 +166,24 @@ impl Operator {
     }
 
     async fn promote_this(&self, id: u64) {
-        let promote = move |client: Client| async move { client.cluster().promote(id, false).await.map(drop) };
+        let world = self.world.clone();
+        // If the leader dies halfway, the operator often doesn't retry, so that the next leader
+        // must finish the change by itself.
+        let walks_away = async move {
+            while world.plan().seed.is_multiple_of(3) || world.leader().is_some() || !world.is_between_voters() {
+                tokio::time::sleep(PAUSE / 50).await;
+            }
+        };
+        let promote = move |client: Client| async move {
+            let cluster = client.cluster();
+            tokio::select! {
+                biased;
+                promoted = cluster.promote(id, false) => return promoted.map(drop),
+                () = walks_away => {}
+            }
+            tokio::time::sleep(ABSENCE).await;
+            Err(Error::Closed)
+        };
         self.view().unsure = true;
         self.call(format!("promote {id}"), promote).await;
     }

@@ -144,6 +144,10 @@ impl Schedule {
         self.lapses(faults);
         self.choppy_connections(faults);
         self.choppy_links(faults);
+        if self.profile == Profile::Members || (self.profile == Profile::Default && chance.percent(10)) {
+            // A change of voters takes seconds, so it must begin early for faults to meet it.
+            faults.push((When::At(QUIET_MS), Fault::Grow { learns_ms: Ms(50) }));
+        }
         self.halved_changes(faults);
         self.moments(faults);
         match self.profile {

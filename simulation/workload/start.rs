@@ -149,7 +149,10 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     }
     if weights.is_small {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
-        all[common..].iter_mut().for_each(|(_, number)| *number *= u64::from(rand::RngExt::random_bool(&mut rng, 0.5)));
+        let share = if plan.moments { 0.8 } else { 0.5 };
+        all[common..]
+            .iter_mut()
+            .for_each(|(_, number)| *number *= u64::from(rand::RngExt::random_bool(&mut rng, share)));
     }
     all
 }

@@ -54,7 +54,7 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
             continue;
         }
         if worker.chance(0.2) && worker.common.testbed.plan().allows(Technique::FallingBehind) {
-            slow_watches::watch(&mut worker, 20.0, 1_000.0).await;
+            slow_watches::watch(&mut worker, 100.0, 3_000.0).await;
             worker.rest(10.0, 100.0).await;
             continue;
         }
