@@ -49,6 +49,7 @@ fn everything() -> Weights {
         describers: 2,
         compactors: 1,
         numbered: 0.5,
+        by_etcd: 0.2,
         cancelled: 0.2,
         abandoned: 0.2,
         ttl_ms_max: 4000.0,
