@@ -32,6 +32,7 @@ struct Reading {
     open: OpenWatch,
     /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
+    snapshot_revision: u64,
     from: u64,
     /// A read of no keys, which stands for the start of a watch from the present.
     beginning: Option<OpenCall>,
@@ -70,6 +71,7 @@ pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
                 Reading {
                     open,
                     snapshot: Vec::new(),
+                    snapshot_revision: 0,
                     from: create.start_revision,
                     beginning,
                     wants_previous: create.prev_kv,
@@ -142,9 +144,13 @@ async fn said(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut
 
 impl Reading {
     fn take(&mut self, worker: &Worker, server: u64, response: Response) {
-        let Self { open, snapshot, from, beginning, wants_previous, waiting, over } = self;
+        let Self { open, snapshot, snapshot_revision, from, beginning, wants_previous, waiting, over } = self;
         match response {
             Response::Snapshot(part) => {
+                // The member begins again if a slow reader's snapshot is compacted.
+                if std::mem::replace(snapshot_revision, part.revision) != part.revision {
+                    snapshot.clear();
+                }
                 snapshot.extend(part.kvs.iter().map(seen));
                 if part.complete {
                     open.told(Told::Snapshot { revision: part.revision, found: std::mem::take(snapshot) });

@@ -26,6 +26,8 @@ use crate::{
 
 /// The id of a progress report for all watches of a stream.
 const ALL_WATCHES: i64 = -1;
+/// The id of the watch that the worker sometimes cancels.
+const CANCELLED: i64 = 2;
 
 struct Reading {
     open: OpenWatch,
@@ -55,7 +57,7 @@ pub(in crate::workload) async fn watch(worker: &mut Worker) {
 async fn follow(worker: &mut Worker, readings: &mut BTreeMap<i64, Reading>) -> Result<(), Status> {
     let creates = Vec::from_iter(readings.values().map(|reading| RequestUnion::CreateRequest(reading.request.clone())));
     let mut later = vec![RequestUnion::ProgressRequest(WatchProgressRequest {}); worker.below(2) * 40];
-    later.extend(worker.chance(0.3).then_some(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 2 })));
+    later.extend(worker.chance(0.3).then_some(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: CANCELLED })));
     let pause = worker.time(2.0, 500.0);
     let later = stream::iter(later).then(move |request| async move {
         sleep(pause).await;
@@ -70,6 +72,9 @@ async fn follow(worker: &mut Worker, readings: &mut BTreeMap<i64, Reading>) -> R
     {
         if answer.canceled {
             let end = match answer.compact_revision.unsigned_abs() {
+                0 if answer.watch_id == CANCELLED && answer.cancel_reason.is_empty() => {
+                    Told::Failed("Requested".to_owned())
+                }
                 0 => Told::Failed(answer.cancel_reason),
                 compacted => Told::Compacted { oldest: compacted + 1 },
             };
