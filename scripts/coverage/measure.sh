@@ -33,7 +33,7 @@ measure_coverage() {
     for (( ; first < end; first += batch)); do
         echo "--from $first --seeds $((end - first < batch ? end - first : batch))"
     done | LLVM_PROFILE_FILE=$out/%4m.profraw \
-        xargs -L1 -P "$(getconf _NPROCESSORS_ONLN)" "$out/simulation" --jobs 1 >"$out/seeds.txt" || code=1
+        xargs -L1 -P "$(getconf _NPROCESSORS_ONLN)" "$out/simulation" --jobs 1 >"$out/seeds.txt" 2>&1 || code=1
     "$llvm/llvm-profdata" merge --sparse "$out"/*.profraw -o "$out/profile"
     "$llvm/llvm-cov" export --format=lcov --skip-functions --instr-profile="$out/profile" "$out/simulation" |
         python3 -B scripts/coverage/report.py "$out/unreached.txt"
