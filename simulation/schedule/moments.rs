@@ -69,7 +69,9 @@ impl Schedule {
         }
         for moment in MOMENTS {
             let is_certain = self.profile == Profile::Moments && moment.happening == Happening::PartSent;
-            if !chance.percent(40) && !is_certain {
+            // The faults of these moments often come to nothing.
+            let is_elusive = matches!(moment.happening, Happening::WatchHeldUp | Happening::BurstBegun);
+            if !chance.percent(if is_elusive { 65 } else { 40 }) && !is_certain {
                 continue;
             }
             faults.extend(moment.cause.map(|cause| cause(&mut chance, self)));

@@ -25,11 +25,11 @@ const LONG_TTL: Duration = Duration::from_secs(20);
 pub(super) fn workers() -> [(Kind, u64, Technique); 9] {
     [
         (Kind::new(brief_locks::run), 1, Technique::LateRequests),
-        (Kind::new(bursts::run), 1, Technique::FullState),
+        (Kind::new(bursts::run), 2, Technique::FullState),
         (Kind::new(last_renewals::run), 1, Technique::LastRenewals),
         (Kind::new(numbered_writes::run), 1, Technique::NoLeader),
         (Kind::new(oldest_revision::run), 1, Technique::OldestRevision),
-        (Kind::new(slow_watches::run), 1, Technique::FallingBehind),
+        (Kind::new(slow_watches::run), 4, Technique::FallingBehind),
         (Kind::new(wide_revisions::write), 1, Technique::SmallParts),
         (Kind::new(wide_revisions::watch), 2, Technique::SmallParts),
         (Kind::new(plain::patient_contender), 3, Technique::FallingBehind),
