@@ -9,8 +9,8 @@ pub enum Awaited {
     /// The caller waits for each change of an election's leader or of the leader's value.
     /// `observer` identifies the observer, as in [`super::Observed`].
     Leader { election: String, observer: u64 },
-    /// The caller reads the watch at this place in the history. With `is_prompt`, neither its
-    /// reading nor its server's threads are slow.
+    /// The caller reads the watch at this place in the history. With `is_prompt`, no drawn limit
+    /// lets its events wait.
     Events { watch: usize, is_prompt: bool },
 }
 

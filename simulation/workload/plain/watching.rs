@@ -49,7 +49,8 @@ pub(in crate::workload) fn record_previous(worker: &Worker, key: &str, previous:
 
 /// Records that the worker now waits for a watch's events at this server.
 pub(in crate::workload) fn await_events(worker: &Worker, watch: &OpenWatch, server: Server) -> OpenWait {
-    // Slow readers and threads leave no bound for the time between two events.
-    let is_prompt = [READER_MS, THREAD_MS].into_iter().all(|delay| limit(delay).is_none());
+    // Slow readers and threads leave no bound for the time between two events. Neither does a tiny
+    // budget, which other slow readers can use up.
+    let is_prompt = [READER_MS, THREAD_MS, "watch-budget-bytes"].into_iter().all(|name| limit(name).is_none());
     worker.recorder().wait(worker.me(), Some(server), Awaited::Events { watch: watch.place(), is_prompt })
 }
