@@ -23,9 +23,10 @@ impl Schedule {
             // lost disk at a time.
             faults.retain(|(_, fault)| !loses_disk(fault));
         }
-        if self.is_small && chance.percent(40) {
-            // A second cluster needs seconds to form, so it must come first.
-            faults.push((When::At(FIRST_MS), Fault::Twin { whom: self.any_server(&mut chance), ms: Ms(2_000) }));
+        if self.is_small && (self.seed + self.seed / 40).is_multiple_of(2) {
+            // A second cluster needs seconds to form, so it must come first. Seeds take turns,
+            // because a run of 200 has only five of this profile.
+            faults.push((When::At(FIRST_MS / 2), Fault::Twin { whom: Whom::Follower(1), ms: Ms(2_000) }));
         }
         let gap_ms = if is_stressed { 3_000 } else { chance.log_uniform(4_000, 40_000) };
         let mut at = FIRST_MS;
