@@ -1,4 +1,4 @@
-//! What raw watches have in common, whichever protocol they use.
+//! Draws and records raw watches, for both our protocol and etcd's.
 
 use rand::RngExt;
 use ringfence_probes::hooks::{READER_MS, THREAD_MS, limit};
@@ -8,7 +8,7 @@ use crate::{
     workload::{draw, worker::Worker},
 };
 
-/// What a watch asks for, in either protocol.
+/// The keys, the first revision and the kinds of events that a watch asks for.
 pub(in crate::workload) struct Subject {
     pub prefix: &'static str,
     /// The prefix is a whole key, with which no other key begins.
