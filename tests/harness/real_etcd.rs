@@ -6,6 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
+use ringfence_cluster::ports::{self, ReservedPort};
 use tokio::process::Child;
 use tonic::transport::{Channel, Endpoint};
 
@@ -68,11 +69,8 @@ impl Programs {
     /// # Panics
     /// If it can't be started.
     pub async fn start(&self, data: &Path, arguments: &[&str]) -> RealEtcd {
-        let address = || {
-            let listener = std::net::TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-            format!("http://{}", listener.expect("a free port"))
-        };
-        let (client, peer) = (address(), address());
+        let ports = ports::reserve(2).expect("two free ports");
+        let [client, peer] = [0, 1].map(|index| format!("http://127.0.0.1:{}", ports[index].number()));
         let mut command = tokio::process::Command::new(&self.server);
         for (flag, address) in [("client", &client), ("peer", &peer)] {
             command.arg(format!("--listen-{flag}-urls={address}"));
@@ -81,7 +79,7 @@ impl Programs {
         command.arg(format!("--initial-cluster=default={peer}")).arg("--data-dir").arg(data).args(arguments);
         let process = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
         let process = process.spawn().unwrap_or_else(|error| panic!("{}: {error}", self.server.display()));
-        let etcd = RealEtcd { process, endpoint: client };
+        let etcd = RealEtcd { process, endpoint: client, _ports: ports };
         until("etcd to lead", async || {
             let status = self.client(&["--endpoints", &etcd.endpoint, "endpoint", "status"]);
             let said = text(&status.stderr);
@@ -97,6 +95,7 @@ impl Programs {
 #[derive(Debug)]
 pub struct RealEtcd {
     process: Child,
+    _ports: Vec<ReservedPort>,
     /// The server's client URL.
     pub endpoint: String,
 }

@@ -9,7 +9,7 @@ mod front;
 mod script;
 mod services;
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,24 +31,33 @@ pub struct Node {
     script: Arc<Script>,
     runtime: Option<Runtime>,
     cluster: Arc<FakeCluster>,
+    /// Both ends of an idle connection to the member's port. While they exist, the system gives
+    /// that port to no other test, whose server would answer in place of a killed member.
+    _reservation: [TcpStream; 2],
 }
 
 impl Node {
     pub fn start(id: u64, cluster: &Arc<FakeCluster>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
         let mut node = Self {
-            address: "127.0.0.1:0".parse().unwrap(),
+            address,
             id,
             script: Arc::default(),
             runtime: None,
             cluster: cluster.clone(),
+            _reservation: [TcpStream::connect(address).unwrap(), listener.accept().unwrap().0],
         };
-        node.restart();
+        node.serve(listener);
         node
     }
 
     /// Starts serving, at the same address as before.
     pub fn restart(&mut self) {
-        let listener = std::net::TcpListener::bind(self.address).unwrap();
+        self.serve(TcpListener::bind(self.address).unwrap());
+    }
+
+    fn serve(&mut self, listener: TcpListener) {
         listener.set_nonblocking(true).unwrap();
         self.address = listener.local_addr().unwrap();
         self.cluster.joined(self.id, self.address);

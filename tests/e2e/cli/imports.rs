@@ -104,7 +104,8 @@ async fn an_import_reports_what_it_cannot_import() {
     let (from, own) = (old.endpoints().join(","), new.endpoints().join(","));
     assert_eq!(here.fails(2, &["import", "etcd", "--from", &own]).await["error"], "USAGE");
     assert_eq!(here.fails(2, &["import", "etcd", "--from", "nowhere"]).await["error"], Value::from("USAGE"));
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let port = ringfence_cluster::ports::reserve_one().unwrap();
+    let closed = format!("127.0.0.1:{}", port.number());
     let missing = here.fails(69, &["import", "etcd", "--from", &closed]).await;
     assert!(missing["message"].as_str().is_some_and(|reported| reported.contains(&closed)), "{missing}");
 

@@ -92,11 +92,10 @@ async fn data_that_another_process_uses() {
     let cluster = TestCluster::start(1).await;
     cluster.raw(1).put("k", "v").await.unwrap();
     let directory = cluster.node(1).data().to_str().unwrap().to_owned();
-    let free = |listener: TcpListener| listener.local_addr().unwrap().to_string();
+    let ports = ringfence_cluster::ports::reserve(2).unwrap();
     let second = changed(&cluster, 1, |settings| {
-        for address in [&mut settings.client_listen, &mut settings.peer_listen] {
-            *address = free(TcpListener::bind("127.0.0.1:0").unwrap());
-        }
+        settings.client_listen = format!("127.0.0.1:{}", ports[0].number());
+        settings.peer_listen = format!("127.0.0.1:{}", ports[1].number());
     });
     refuses(&second, REFUSED, &[&directory, "process"]).await;
     assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("v"));

@@ -1,7 +1,7 @@
 //! TLS on both ports: what works with it, and which clients and peers are refused.
 
 use std::{
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, SocketAddr},
     path::Path,
     time::Duration,
 };
@@ -235,8 +235,8 @@ async fn unusable_certificates_prevent_the_start() {
     authority.sign_all(1, &LOCAL_NAMES, Validity::Days(1)).unwrap();
     authority.sign("expired", &LOCAL_NAMES, Use::Node, Validity::Expired).unwrap();
     authority.sign("elsewhere", &["node9.example.org"], Use::Node, Validity::Days(1)).unwrap();
-    let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    let (client, peer) = (free(), free());
+    let ports = ringfence_cluster::ports::reserve(2).unwrap();
+    let [client, peer] = [0, 1].map(|index| SocketAddr::from((Ipv4Addr::LOCALHOST, ports[index].number())));
     let config = path("node.toml");
     let base = format!(
         "cluster = \"c\"\nnode_id = 1\ndata_dir = {:?}\nclient_listen = \"{client}\"\npeer_listen = \"{peer}\"\n",

@@ -182,6 +182,16 @@ async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
 }
 
 #[tokio::test]
+async fn a_killed_fake_member_refuses_connections_but_keeps_its_port() {
+    let (_fake, mut nodes) = cluster();
+    nodes[2].kill();
+    let taken = tokio::net::TcpSocket::new_v4().unwrap().bind(nodes[2].address).unwrap_err();
+    assert_eq!(taken.kind(), std::io::ErrorKind::AddrInUse);
+    let refused = tokio::net::TcpStream::connect(nodes[2].address).await.unwrap_err();
+    assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test]
 async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
     let (_fake, mut nodes) = cluster();
     nodes[2].kill();
