@@ -3,6 +3,7 @@
 mod access;
 mod calls;
 mod lists;
+mod members;
 #[cfg(feature = "slow")]
 mod mixed_clients;
 mod snapshots;
