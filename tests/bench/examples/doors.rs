@@ -141,8 +141,7 @@ fn sorted(figures: impl Iterator<Item = f64>) -> Vec<f64> {
     figures
 }
 
-/// Enforces access rules, and gives the anonymous user write access through one of ten rules. The
-/// clients stay anonymous, because with a token they would use gRPC instead of the link protocol.
+/// Enforces access rules, and gives the anonymous user write access through one of ten rules.
 async fn enforce_rules(cluster: &Cluster) -> Result<()> {
     let access = Client::connect(cluster.endpoints()).await?.access();
     let rule = |keys: String, rights| Rule { keys: Keys::Prefix(keys.into()), rights };
