@@ -186,7 +186,8 @@ fn seen_by(calls: &[Call]) -> BTreeMap<&str, Time> {
 
 fn keys_of(call: &Call) -> Vec<&str> {
     match &call.action {
-        Action::Get { key, .. } | Action::Delete { key } => vec![key],
+        // Watchers record stale reads of any key, also of keys whose writes this checker ignores.
+        Action::Get { key, read: Read::Linearizable } | Action::Delete { key } => vec![key],
         // The checker `terms` verifies these.
         Action::PutOn { .. } => Vec::new(),
         action => action.puts().into_iter().map(|(key, _)| key).collect(),
@@ -256,7 +257,7 @@ fn gather<'a>(
 mod tests {
     use super::super::hand::*;
     use super::check;
-    use crate::history::{Action, Ended, Seen};
+    use crate::history::{Action, Ended, Read, Seen};
 
     fn x() -> [Seen; 1] {
         [seen("k", "x", 0)]
@@ -335,6 +336,18 @@ mod tests {
             call(3, 40, 50, get("k"), read(&[], 0)),
         ]);
         rejects(check, &back, "client 3");
+    }
+
+    #[test]
+    fn a_stale_read_does_not_make_a_numbered_key_a_register() {
+        let found = [seen("q/1", "x", 0)];
+        let stale = Action::Get { key: "q/1".into(), read: Read::Stale { min_revision: 0 } };
+        let history = calls(vec![
+            call(1, 10, 20, Action::PutNext { prefix: "q/".into(), value: "x".into() }, Ended::Unknown),
+            call(2, 30, 40, Action::List { prefix: "q/".into(), read: Read::Linearizable }, read(&found, 0)),
+            call(3, 50, 60, stale, read(&found, 0)),
+        ]);
+        accepts(check, &history);
     }
 
     #[test]
