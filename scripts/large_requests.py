@@ -111,6 +111,8 @@ def measured(port: int, title: str) -> Iterator[None]:
     ours, theirs = multiprocessing.Pipe()
     writer = multiprocessing.Process(target=write_until_told, args=(port, theirs), daemon=True)
     writer.start()
+    # If this end stayed open here, `recv` would wait for ever for a writer that has failed.
+    theirs.close()
     ours.recv()
     yield
     # Watches and replies keep the server busy after the request's own answer.
