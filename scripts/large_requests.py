@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
 import multiprocessing
 import socket
 import struct
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from multiprocessing.connection import Connection
 
 from testbed import free_port, until
@@ -158,11 +159,11 @@ def longest_paths(port: int) -> None:
         client.close(f"/{paths[-1]}")
 
 
-def largest_session(port: int) -> None:
+def large_session(port: int, nodes: int) -> None:
     client = Client(port)
-    client.run(*multis(create(f"/{nth:06}", ephemeral=True) for nth in range(EPHEMERALS_MAX)))
-    with measured(port, "closing a session with 250 000 nodes"):
-        client.close(f"/{EPHEMERALS_MAX - 1}")
+    client.run(*multis(create(f"/{nth:06}", ephemeral=True) for nth in range(nodes)))
+    with measured(port, f"closing a session with {nodes:_} nodes".replace("_", " ")):
+        client.close(f"/{nodes - 1:06}")
 
 
 def serves(port: int) -> bool:
@@ -188,6 +189,15 @@ def on_new_server(server: str, case: Callable[[int], None]) -> None:
             process.wait()
 
 
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/large-requests")
+    parser.add_argument("server")
+    parser.add_argument("--small", action="store_true")
+    arguments = parser.parse_args()
+    nodes = EPHEMERALS_MAX // 10 if arguments.small else EPHEMERALS_MAX
+    for case in (largest_multi, deepest_paths, longest_paths, partial(large_session, nodes=nodes)):
+        on_new_server(arguments.server, case)
+
+
 if __name__ == "__main__":
-    for each in (largest_multi, deepest_paths, longest_paths, largest_session):
-        on_new_server(sys.argv[1], each)
+    main()

@@ -174,7 +174,7 @@ STEPS = [
         measure("patterns", "--small"),
         measure("overload", "--small"),
         measure("instructions"),
-        measure("large-requests", '"$RINGFENCED"'),
+        measure("large-requests", '"$RINGFENCED" --small'),
         measure("gateway-cost", '"$binaries"'),
         measure("languages", "bench 2"),
     ),
