@@ -31,6 +31,7 @@ troubleshooting() {
 a-member-lost-its-disk() {
     lose_disk rf2.example.net
     follow a-member-lost-its-disk
+    quote a-member-lost-its-disk "cluster status"
 }
 
 a-member-is-quarantined() {
@@ -75,6 +76,10 @@ the-state-is-full() {
     openssl rand -out large 300000
     eventually prints STATE_FULL ringfence --json kv put runaway/ --sequential --file large
     write_under_lock app/probe
+    {
+        quote the-state-is-full "cluster status"
+    } >status
+    grep "the limit of node 1" status
     quote the-state-is-full "kv delete" PREFIX=runaway/
     eventually ringfence kv put app/large --file large
 }
