@@ -189,7 +189,7 @@ impl Comparison {
             let Some(finding) = self.finding(&answer) else { continue };
             findings.insert(id, finding);
             agreeing.extend(matches!(finding, Finding::Same(_)).then_some(id));
-            if let Some(majority) = self.outvoted_by(&view, &findings, applied).await {
+            if let Some(majority) = self.outvoted_by(&view, &findings).await {
                 return self.quarantine(&named(&majority)).await;
             }
             if view.leader == Some(id) {
@@ -255,8 +255,8 @@ impl Comparison {
 
     /// Asks the members that disagree with this member for their hashes at a common index, to learn
     /// whether they agree with each other.
-    async fn outvoted_by(&self, view: &View, findings: &BTreeMap<u64, Finding>, applied: u64) -> Option<BTreeSet<u64>> {
-        let opponents = verdict::opponents(findings, applied);
+    async fn outvoted_by(&self, view: &View, findings: &BTreeMap<u64, Finding>) -> Option<BTreeSet<u64>> {
+        let opponents = verdict::opponents(findings);
         if !has_majorities(&opponents, &view.voters) {
             return None;
         }

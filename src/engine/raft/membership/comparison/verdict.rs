@@ -34,10 +34,12 @@ impl Finding {
 
 /// Returns the members that may outvote this member. These are the members whose state differs from
 /// this member's. If the leader lacks entries that this member has applied, they also include every
-/// member that has applied fewer entries than this member.
-pub fn opponents(findings: &BTreeMap<u64, Finding>, applied: u64) -> BTreeSet<u64> {
-    let leader_lacks = findings.values().any(|finding| matches!(finding, Finding::LeadsWithout(_)));
-    let opposes = |finding: &Finding| finding.is_difference() || (leader_lacks && finding.index() < applied);
+/// member that has applied no more than the leader. One that has applied more may share this
+/// member's history, although it agrees with the leader on the entries before the split.
+pub fn opponents(findings: &BTreeMap<u64, Finding>) -> BTreeSet<u64> {
+    let leader = findings.values().find(|finding| matches!(finding, Finding::LeadsWithout(_)));
+    let follows_leader = |finding: &Finding| leader.is_some_and(|leader| finding.index() <= leader.index());
+    let opposes = |finding: &Finding| finding.is_difference() || follows_leader(finding);
     findings.iter().filter(|(_, finding)| opposes(finding)).map(|(id, _)| *id).collect()
 }
 
@@ -85,14 +87,20 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_shares_entries_which_the_leader_lacks_is_no_opponent() {
+        let findings = BTreeMap::from([(2, Finding::Same(425)), (3, Finding::LeadsWithout(205))]);
+        assert_eq!(opponents(&findings), BTreeSet::from([3]));
+    }
+
+    #[test]
     fn a_leader_that_lacks_applied_entries_counts_without_a_common_index() {
         let voters = [BTreeSet::from([1, 2, 3])];
         let hashes = BTreeMap::from([(2, 7), (3, 7)]);
         let lagging = BTreeMap::from([(2, Finding::Behind(5)), (3, Finding::Same(5))]);
-        assert_eq!(opponents(&lagging, 9), BTreeSet::new());
+        assert_eq!(opponents(&lagging), BTreeSet::new());
         assert_eq!(outvoted_by(&voters, &lagging, None, &hashes), None);
         let lacking = BTreeMap::from([(2, Finding::LeadsWithout(5)), (3, Finding::Behind(5)), (4, Finding::Same(9))]);
-        assert_eq!(opponents(&lacking, 9), BTreeSet::from([2, 3]));
+        assert_eq!(opponents(&lacking), BTreeSet::from([2, 3]));
         assert_eq!(outvoted_by(&voters, &lacking, None, &hashes), Some(BTreeSet::from([2, 3])));
     }
 }
