@@ -29,7 +29,7 @@ use tracing::info;
 use crate::{
     availability,
     checkers::{self, Broken, NO_PANIC, Verdict},
-    history::{Fault, History, Liveness, Recorder, Time},
+    history::{History, Liveness, Recorder, Time},
     report::{Figures, Run},
     schedule::{Ending, Injector, Profile, Schedule, lasting, operator::Operator, simulated::SimulatedTarget},
     techniques::Technique,
@@ -266,7 +266,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
         }
     };
     let history = History { complaints: trace.complaints(), calm_until: schedule.calm_ms() * 1_000_000, ..history };
-    history_lines(&trace, &history);
+    trace.finish(&history);
     let mut verdict = checkers::check(&history);
     verdict.broken.retain(|broken| Some(broken.checker) != options.without.and_then(Technique::checker));
     verdict.broken.extend(wrong);
@@ -281,20 +281,6 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
         history,
         real: Duration::ZERO,
     }
-}
-
-/// Adds the recorded history to the trace.
-fn history_lines(trace: &Trace, history: &History) {
-    history.calls.iter().for_each(|call| trace.add(&format!("{call:?}")));
-    history.applied.iter().for_each(|applied| trace.add(&format!("{applied:?}")));
-    history.watches.iter().for_each(|watch| trace.add(&format!("{watch:?}")));
-    history.observed.iter().for_each(|observed| trace.add(&format!("{observed:?}")));
-    history.beliefs.iter().for_each(|belief| trace.add(&format!("{belief:?}")));
-    history.patterns.iter().for_each(|noted| trace.add(&format!("{noted:?}")));
-    history.zookeeper.iter().for_each(|connection| trace.add(&format!("{connection:?}")));
-    history.redis.calls.iter().for_each(|call| trace.add(&format!("{call:?}")));
-    history.redis.subscriptions.iter().for_each(|subscription| trace.add(&format!("{subscription:?}")));
-    history.faults.iter().for_each(|fault: &Fault| trace.add(&format!("{fault:?}")));
 }
 
 fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<PathBuf>) -> Plan {

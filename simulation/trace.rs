@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     fmt::{self, Write},
     fs::File,
+    hash::{BuildHasher as _, RandomState},
     io::{BufWriter, Write as _},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -18,7 +19,7 @@ use tracing::{
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
-    history::{Complaint, Machine, Server, Time},
+    history::{Complaint, History, Machine, Server, Time},
     world,
 };
 
@@ -99,6 +100,23 @@ impl Trace {
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.inner().lines
+    }
+
+    /// Adds the recorded history to the trace. Must run on the world's thread.
+    pub fn finish(&self, history: &History) {
+        history.calls.iter().for_each(|call| self.add(&format!("{call:?}")));
+        history.applied.iter().for_each(|applied| self.add(&format!("{applied:?}")));
+        history.watches.iter().for_each(|watch| self.add(&format!("{watch:?}")));
+        history.observed.iter().for_each(|observed| self.add(&format!("{observed:?}")));
+        history.beliefs.iter().for_each(|belief| self.add(&format!("{belief:?}")));
+        history.patterns.iter().for_each(|noted| self.add(&format!("{noted:?}")));
+        history.zookeeper.iter().for_each(|connection| self.add(&format!("{connection:?}")));
+        history.redis.calls.iter().for_each(|call| self.add(&format!("{call:?}")));
+        history.redis.subscriptions.iter().for_each(|subscription| self.add(&format!("{subscription:?}")));
+        history.faults.iter().for_each(|fault| self.add(&format!("{fault:?}")));
+        // Each new hash map changes the order of the thread's later ones. This line shows a map that only
+        // some runs create, such as one in a lazy static, even if no order has mattered in this world.
+        self.add(&format!("the next hash map's key: {:x}", RandomState::new().hash_one(0)));
     }
 
     pub fn add(&self, line: &str) {

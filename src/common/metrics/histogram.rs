@@ -79,12 +79,9 @@ impl Histogram {
 
     /// Records a value.
     pub fn add(&self, value: u64) {
-        // The first value creates hash maps, which changes the order of all later ones on this
-        // thread. A simulated world would then depend on whether it is the first in its process.
-        if cfg!(madsim) {
-            return;
+        if let Some(counts) = self.counts() {
+            counts.observe(self.exported(value));
         }
-        self.counts().observe(self.exported(value));
     }
 
     /// Records a duration.
@@ -103,21 +100,26 @@ impl Histogram {
 
     /// Returns the sum of all values, in the exported unit.
     pub fn sum(&self) -> f64 {
-        self.counts().get_sample_sum()
+        self.counts().map_or(0.0, prometheus::Histogram::get_sample_sum)
     }
 
     pub(crate) fn metric(&self) -> Metric {
-        self.counts().metric()
+        self.counts().map(prometheus::Histogram::metric).unwrap_or_default()
     }
 
-    fn counts(&self) -> &prometheus::Histogram {
-        self.counts.get_or_init(|| {
+    /// Returns `None` in the simulation. The first call creates hash maps, which changes the order
+    /// of all later ones on this thread. A world would then depend on the worlds before it.
+    fn counts(&self) -> Option<&prometheus::Histogram> {
+        if cfg!(madsim) {
+            return None;
+        }
+        Some(self.counts.get_or_init(|| {
             let buckets = self.bounds.limits.iter().map(|limit| self.exported(*limit)).collect();
             // The name and help text are placeholders: the exported ones come from the metric
             // family.
             let options = HistogramOpts::new("unnamed", "unnamed").buckets(buckets);
             prometheus::Histogram::with_opts(options).expect("the limits ascend")
-        })
+        }))
     }
 
     fn exported(&self, value: u64) -> f64 {
