@@ -139,5 +139,6 @@ fn request_is_late(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
 /// and the retries may be refused for lack of space.
 fn state_is_full(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     let (room, ms) = (chance.log_uniform(200, 4000) as u32, Ms(chance.between(1000, 8000)));
-    vec![Fault::FullState { room, ms }, Fault::Hanging { of: Of::Calls, permille: 30, ms }]
+    let permille = chance.log_uniform(30, 300) as u32;
+    vec![Fault::FullState { room, ms }, Fault::Hanging { of: Of::Calls, permille, ms }]
 }
