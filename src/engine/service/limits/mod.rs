@@ -17,8 +17,9 @@ use std::time::Duration;
 pub const WATCH_PAUSE_MS_MAX: u64 = 5;
 
 /// A watch stream's pause grows by one millisecond per this many watches on the member. With fewer
-/// watches there is no pause, since their messages cost little.
-pub const WATCHES_PER_PAUSE_MS: u64 = 4;
+/// watches there is no pause, since their messages cost little. A pause saves nothing unless it
+/// outlasts the time between two entries, and it then delays most events.
+pub const WATCHES_PER_PAUSE_MS: u64 = 16;
 
 /// How long a stopping server waits for writes in flight. After that time, the server answers the
 /// remaining writes with "outcome unknown", and then closes the connections.
