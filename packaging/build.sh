@@ -27,14 +27,26 @@ build_plain() {
         (cd "$built" && install -Dt "$programs" "$@")
 }
 
+# train DIRECTORY: loads the counting server. The compiler optimises code that never ran for size,
+# so etcd's and ZooKeeper's clients take part, as in a comparison of the server with itself.
+train() {
+    local -x RINGFENCE_BINARIES=$1/programs RINGFENCE_LAST_RELEASE=$1/programs
+    local options=(--quick --json "$1/results.json" --page "$1/page.html")
+    scripts/bench --peers none "${options[@]}" || return
+    if command -v protoc >/dev/null; then
+        scripts/bench --last-release "${options[@]}"
+    else
+        say "protoc is missing, so the profile leaves out etcd's and ZooKeeper's protocols."
+    fi
+}
+
 # Builds the server twice. The first one counts which code runs during a short benchmark, and the
 # compiler optimises the second one for those counts.
 build_profile_guided() {
     local triple=$machine-unknown-linux-gnu training=$work/training
     local counts=$training/server.profdata counting=$training/counting/$triple/release/ringfenced
-    local profdata
-    profdata=$(rustc --print sysroot)/lib/rustlib/$triple/bin/llvm-profdata
-    [[ -x $profdata ]] || rustup component add llvm-tools || return
+    local llvm
+    llvm=$(llvm_tools) || { rustup component add llvm-tools && llvm=$(llvm_tools); } || return
 
     build_plain ringfence ringfence-cluster || return
     # With a target named, the flags don't apply to build scripts.
@@ -43,9 +55,8 @@ build_profile_guided() {
     if [[ ! $counts -nt $counting ]]; then
         rm -rf "$training/raw" "$training/programs" &&
             install -Dt "$training/programs" "$programs"/ringfence{,-cluster} "$counting" &&
-            RINGFENCE_BINARIES=$training/programs scripts/bench --peers none --quick \
-                --json "$training/results.json" --page "$training/page.html" &&
-            "$profdata" merge -o "$counts.new" "$training"/raw/*.profraw &&
+            train "$training" &&
+            "$llvm/llvm-profdata" merge -o "$counts.new" "$training"/raw/*.profraw &&
             mv "$counts.new" "$counts" || return
     fi
     RUSTFLAGS=-Cprofile-use=$counts build_portable "$training/final" -p ringfenced &&

@@ -107,6 +107,22 @@ cargo_simulated() {
     RUSTFLAGS=$flags RUSTDOCFLAGS="$flags ${RUSTDOCFLAGS-}" CARGO_TARGET_DIR=$target_simulated cargo "$@"
 }
 
+# Prints the directory of llvm-cov and llvm-profdata. They must have the version of rustc's LLVM.
+llvm_tools() {
+    local version own conda
+    version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    own=$(rustc --print target-libdir)/../bin
+    conda=$(realpath -m "$target/tools/llvm-$version")
+    if [[ -x $own/llvm-cov ]]; then
+        echo "$own"
+    elif [[ -x $conda/bin/llvm-cov ]] || micromamba create -qy -p "$conda" -c conda-forge "llvm-tools=$version" >&2; then
+        echo "$conda/bin"
+    else
+        say "This needs LLVM's tools. Run: rustup component add llvm-tools"
+        return 1
+    fi
+}
+
 # Tests find the programs that `.ci/run install` has unpacked, and nginx without root.
 use_installed_tools() {
     tools=$(realpath -m "$target/tools")

@@ -24,7 +24,7 @@ jobs:
           - {runner: ubuntu-24.04, steps: archive deb wheel npm image chart jar}
           - {runner: ubuntu-24.04-arm, steps: archive deb wheel npm image}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
         with:
@@ -37,12 +37,14 @@ jobs:
       - name: Install the tools
         run: |
           sudo apt-get update
-          sudo apt-get install -y buildah mmdebstrap debian-archive-keyring python3-venv
+          sudo apt-get install -y buildah mmdebstrap debian-archive-keyring python3-venv \
+            protobuf-compiler libprotobuf-dev
           rustup toolchain install
+          rustup component add llvm-tools
       - name: Build
         env:
           STEPS: ${{ matrix.steps }}
-        run: xargs scripts/release <<<"$STEPS"
+        run: xargs scripts/release --profile-guided <<<"$STEPS"
       - name: Take a lock in the image
         run: |
           image=localhost/ringfence:${GITHUB_REF_NAME#v}

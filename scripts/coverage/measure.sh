@@ -1,22 +1,6 @@
 # shellcheck shell=bash disable=SC2154
 # The option --coverage of scripts/simulate, which sources this file after lib.sh.
 
-# Prints the directory of llvm-cov and llvm-profdata. They must have the version of rustc's LLVM.
-llvm_tools() {
-    local version own conda
-    version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-    own=$(rustc --print target-libdir)/../bin
-    conda=$(realpath -m "$target/tools/llvm-$version")
-    if [[ -x $own/llvm-cov ]]; then
-        echo "$own"
-    elif [[ -x $conda/bin/llvm-cov ]] || micromamba create -qy -p "$conda" -c conda-forge "llvm-tools=$version" >&2; then
-        echo "$conda/bin"
-    else
-        say "This needs llvm-cov. Run: rustup component add llvm-tools"
-        return 1
-    fi
-}
-
 # measure_coverage [SEEDS [FIRST]]
 measure_coverage() {
     local seeds=${1:-1000} first=${2:-1} out=$target/coverage llvm code=0
