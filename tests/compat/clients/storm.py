@@ -54,6 +54,8 @@ class Size:
     ttl_s: int = 10
     # The members' flags. Without any, the members also use the real disk.
     flags: tuple[str, ...] = ()
+    # The number of locks at scale 1.
+    locks: int = LOCKS
 
     def of(self, full: int) -> int:
         return max(round(full * self.scale), 10)
@@ -113,8 +115,8 @@ class Storm:
                 [str(size.ttl_s), *cluster.addresses[client]] if client in cluster.addresses else []
             )
             self.holders.append(OTHERS.get(client, Holder)(client, command + rest, cluster))
-        self.each(lambda one: one.hold(size.of(LOCKS), size.of(WATCHES), size.ttl_s))
-        say(f"  {time.monotonic() - begun:3.0f} s: {size.of(LOCKS)} locks, and the watches")
+        self.each(lambda one: one.hold(size.of(size.locks), size.of(WATCHES), size.ttl_s))
+        say(f"  {time.monotonic() - begun:3.0f} s: {size.of(size.locks)} locks, and the watches")
         writes = (put(f"busy/{number % 1000}") for number in range(size.of(WRITES)))
         cluster.load("kv/put", writes, size.of(200))
         say(f"  {time.monotonic() - begun:3.0f} s: {size.of(WRITES)} writes")
@@ -230,6 +232,7 @@ def main() -> None:
     parser = argparse.ArgumentParser("scripts/torture --failover")
     parser.add_argument("--holder", choices=[*HOLDERS, "all"], default="all")
     parser.add_argument("--scale", type=positive, default=1, help="a share of the full size")
+    parser.add_argument("--locks", type=int, default=LOCKS, help="the locks at full size")
     parser.add_argument("--servers", choices=SERVERS, default="ringfence")
     parser.add_argument("--json", action="store_true")
     kinds = parser.add_mutually_exclusive_group()
@@ -248,8 +251,9 @@ def main() -> None:
     reports = []
     for holders in [commands] if options.quick else [{one: commands[one]} for one in clients]:
         if options.compare:
-            reports.append(run(holders, Size(options.scale / 10), options.servers))
-        size = QUICK if options.quick else Size(options.scale)
+            tenth = Size(options.scale / 10, locks=options.locks)
+            reports.append(run(holders, tenth, options.servers))
+        size = QUICK if options.quick else Size(options.scale, locks=options.locks)
         reports.append(run(holders, size, options.servers, options.kills))
         if options.compare:
             compare(*reports[-2:])
