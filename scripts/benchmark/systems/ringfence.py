@@ -1,5 +1,6 @@
 """Ringfence: nodes by `ringfence-cluster`, clients by `ringfence bench`."""
 
+import signal
 import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -16,6 +17,8 @@ def plain_members(programs: Path, home: Path, nodes: int, cleanups: ExitStack) -
     members = Members(home, nodes, cleanups, str(programs / "ringfenced"))
     members.flags = []
     members.advertised = members.endpoints.split(",")
+    # A server that counts which of its code runs writes the counts only if it stops in order.
+    cleanups.callback(members.stop, how=signal.SIGTERM)
     return members
 
 
