@@ -122,11 +122,11 @@ def failover(system: str, flags: list[str], given: Namespace) -> Results:
     return {"failover": {f"{system}, {lines[0]['settings']}": waits}}
 
 
-def at_scale(system: str, given: Namespace) -> Results:
+def at_scale(run: str, given: Namespace) -> Results:
     if not shutil.which("go"):
-        raise Skipped("etcd's client needs Go")
-    output, _ = output_of(storm.command(system, given.quick), given)
-    return {"storm": {system: storm.figures(output)}}
+        raise Skipped("the client needs Go")
+    output, _ = output_of(storm.command(run, given.quick), given)
+    return {"storm": {run: storm.figures(output)}}
 
 
 def growth(name: str, given: Namespace) -> Results:
@@ -156,7 +156,7 @@ PARTS: dict[str, Callable[[Namespace], Results]] = {
         for how in ("partition", "stop")
     },
     **{f"failover-tight-{name}": partial(failover, name, ["--tight"]) for name in SYSTEMS},
-    **{f"storm-{name}": partial(at_scale, name) for name in ("ringfence", "etcd")},
+    **{f"storm-{name}": partial(at_scale, name) for name in storm.RUNS},
     **{f"growth-{name}": partial(growth, name) for name in curves.CURVES if name != "work"},
 }
 # Only `--parts` runs these.
