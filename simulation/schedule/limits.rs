@@ -54,6 +54,7 @@ const RANGES: &[(&str, u64, u64)] = &[
     ("watch-step-revisions", 1, 8),
     ("watch-sweep-bytes", 200, 8_000),
     ("watch-together-bytes", 100, 1_000),
+    ("watches-per-pause-ms", 1, 4),
     ("zookeeper-group-requests", 2, 8),
     ("zookeeper-queue-requests", 4, 32),
 ];

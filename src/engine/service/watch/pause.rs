@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ringfence_replica::tunable;
 use tokio::time::{Instant, sleep_until};
 
 use super::Mailbox;
@@ -31,7 +32,8 @@ impl Pause {
         if now < self.until {
             return;
         }
-        let pause = Duration::from_millis(WATCH_PAUSE_MS_MAX.min(watches() as u64 / WATCHES_PER_PAUSE_MS));
+        let pause_ms = watches() / tunable("watches-per-pause-ms", WATCHES_PER_PAUSE_MS as usize);
+        let pause = Duration::from_millis(WATCH_PAUSE_MS_MAX.min(pause_ms as u64));
         // Count from the planned end of the last pause. Otherwise a late timer would lengthen each
         // pause, and changes that arrive about once per pause would always be sent late.
         self.until = now + pause.saturating_sub(TICK.min(now - self.until));
