@@ -114,8 +114,8 @@ impl Trace {
         history.redis.calls.iter().for_each(|call| self.add(&format!("{call:?}")));
         history.redis.subscriptions.iter().for_each(|subscription| self.add(&format!("{subscription:?}")));
         history.faults.iter().for_each(|fault| self.add(&format!("{fault:?}")));
-        // Each new hash map changes the order of the thread's later ones. This line shows a map that only
-        // some runs create, such as one in a lazy static, even if no order has mattered in this world.
+        // Each new hash map changes the order of the thread's later ones. This line shows a map
+        // that only some runs create, as in a lazy static, even if no order has mattered yet.
         self.add(&format!("the next hash map's key: {:x}", RandomState::new().hash_one(0)));
     }
 
