@@ -15,6 +15,7 @@ use ringfence_core::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::listing::{self, Claims};
 use crate::{
     access::authorization::Need,
     calls::{
@@ -24,6 +25,7 @@ use crate::{
     errors::{Result, ServiceError},
     member::Header,
     proposer::{Interest, Renewed},
+    reader::in_turn,
 };
 
 /// A call waits for at most the TTL divided by this number, so that the next calls may fail.
@@ -32,8 +34,6 @@ const WAITS_PER_TTL: u32 = 5;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// A renewal waits for news of its claims for at most a tenth of the TTL, and this time.
 const NEWS_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of keys that one renewal searches for claims. That takes some milliseconds.
-const NEWS_KEYS_MAX: usize = 20_000;
 
 /// One call of a holder.
 #[derive(Clone, Debug)]
@@ -66,9 +66,6 @@ pub enum HoldState {
     Released,
 }
 
-/// The claims of a session, each with its token and whether it owns its lock.
-pub type Claims = Vec<(Token, bool)>;
-
 impl Service {
     /// Queues or renews a holder's claim, and waits briefly for it to change. Returns the claim's
     /// token and state. Cancel safe: a dropped call withdraws nothing.
@@ -93,21 +90,24 @@ impl Service {
         let term = self.term_as_leader();
         let renewed = self.renew(ids.clone()).await?;
         let patience = renewed.iter().flatten().min().map(|ttl_ms| Duration::from_millis(ttl_ms / 10));
-        let is_fresh = match patience {
-            Some(time) => timeout(time.min(NEWS_WAIT_MAX), self.apply_renewal(term)).await == Ok(Ok(())),
-            None => true,
+        let listed = match patience {
+            Some(time) => timeout(time.min(NEWS_WAIT_MAX), self.list_claims(ids, term)).await.ok().and_then(Result::ok),
+            None => None,
         };
-        let ((_, state), mut keys_left) = (self.member().replica.state(), NEWS_KEYS_MAX);
-        let list = |(id, ttl_ms): (&SessionId, &Option<u64>)| {
-            if ttl_ms.is_none() {
-                return Some(Claims::new());
-            }
-            let keys = state.session_ref(*id).map_or(0, |session| session.key_count());
-            keys_left = keys_left.checked_sub(keys).filter(|_| is_fresh)?;
-            Some(claims_of(&state, *id).map(|claim| (claim.token, claim.owner)).collect())
-        };
-        let claims = ids.iter().zip(&renewed).map(list).collect();
+        let (lists, state) = listed.unwrap_or_else(|| (vec![None; renewed.len()], self.member().replica.state().1));
+        // A session that has ended has no claims, even if its keys are still being deleted.
+        let claims = lists.into_iter().zip(&renewed).map(|(list, ttl_ms)| ttl_ms.map_or(Some(Claims::new()), |_| list));
+        let claims = claims.collect();
         Ok((renewed, claims, self.header_at(state.read(&Stats)?.revision)))
+    }
+
+    /// Returns the claims of sessions that were just renewed, and the state that has them.
+    async fn list_claims(&self, ids: Vec<SessionId>, term: Option<u64>) -> Result<(Vec<Option<Claims>>, State)> {
+        self.apply_renewal(term).await?;
+        let (_, state) = self.member().replica.state();
+        let is_long = listing::is_long(&state, &ids);
+        let list = move || (listing::list(&state, &ids), state);
+        if is_long { Ok(in_turn(self.member().reader.long().listing_turn().await, list).await?) } else { Ok(list()) }
     }
 
     /// Opens the session and queues the claim, unless they exist.

@@ -18,6 +18,7 @@
 #[cfg(test)]
 mod claim_tests;
 mod hold;
+mod listing;
 #[cfg(madsim)]
 mod mistakes;
 mod order;
@@ -41,9 +42,12 @@ use ringfence_core::{
     query::{CallsOf, ClaimByKey, Session},
 };
 
-pub use self::hold::{Claims, HoldCall, HoldState};
 pub(crate) use self::successor::successor;
 use self::wait::Wait;
+pub use self::{
+    hold::{HoldCall, HoldState},
+    listing::Claims,
+};
 use crate::{
     access::authorization::{self, Need},
     calls::service::Service,

@@ -13,7 +13,7 @@ use ringfence_core::{
     query::{IsSpilled, LargerThan, Range, Select},
 };
 use ringfence_replica::{Replica, blocking, tunable};
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
 use super::errors::ReadError;
 use crate::limits::{
@@ -47,6 +47,7 @@ const LISTS_PART_OF_MEMORY: u64 = 8;
 pub struct LongReads {
     running: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
+    listing: Arc<Mutex<()>>,
     pages: Budget,
     lists: Budget,
     by_pages: Budget,
@@ -92,6 +93,7 @@ impl Default for LongReads {
         Self {
             running: Arc::new(Semaphore::new((processors / 2).max(1))),
             waiting: Arc::new(Semaphore::new(READS_WAITING_MAX)),
+            listing: Arc::default(),
             pages: Budget::new(PAGES_BYTES_MAX),
             lists: Budget::new(lists),
             by_pages: Budget::new(LISTS_BY_PAGES_MAX),
@@ -122,6 +124,12 @@ impl LongReads {
         let turn = self.running.clone().acquire_owned().await.map_err(|_| ReadError::Stopping)?;
         drop(place);
         in_turn(turn, read).await
+    }
+
+    /// Waits for the turn to list a renewal's claims. No other read takes this turn, so none delays
+    /// a renewal.
+    pub(crate) async fn listing_turn(&self) -> OwnedMutexGuard<()> {
+        self.listing.clone().lock_owned().await
     }
 
     /// Reserves budget for an answer of this size. `None` for a small answer, which isn't counted.
