@@ -19,7 +19,7 @@ INTRODUCTION = (
     "At scale, etcd's Go client holds 20 000 locks, each with a lease of 10 s, and 10 000 watches "
     "beside a million keys ([method](testing.md#torture)). After each kill, 1000 watched keys "
     "change, and an unanswered write is repeated after 0.25 s. Times are median / longest, and CPU "
-    "time covers the survivors' next 11 s. Losses are totals of all kills."
+    "time covers the survivors' next 11 s. Losses are totals of the set-up and all kills."
 )
 HEAD = ["", "locks lost", "watches wrong", "all changes seen, s", "CPU s", "times"]
 
