@@ -46,7 +46,7 @@ build_profile_guided() {
     local triple=$machine-unknown-linux-gnu training=$work/training
     local counts=$training/server.profdata counting=$training/counting/$triple/release/ringfenced
     local llvm
-    llvm=$(llvm_tools) || { rustup component add llvm-tools && llvm=$(llvm_tools); } || return
+    llvm=$(llvm_tools) || return
 
     build_plain ringfence ringfence-cluster || return
     # With a target named, the flags don't apply to build scripts.

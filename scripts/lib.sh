@@ -117,8 +117,10 @@ llvm_tools() {
         echo "$own"
     elif [[ -x $conda/bin/llvm-cov ]] || micromamba create -qy -p "$conda" -c conda-forge "llvm-tools=$version" >&2; then
         echo "$conda/bin"
+    elif rustup component add llvm-tools >&2; then
+        echo "$own"
     else
-        say "This needs LLVM's tools. Run: rustup component add llvm-tools"
+        say "This needs LLVM's tools, and neither micromamba nor rustup could install them."
         return 1
     fi
 }

@@ -40,7 +40,6 @@ jobs:
           sudo apt-get install -y buildah mmdebstrap debian-archive-keyring python3-venv \
             protobuf-compiler libprotobuf-dev
           rustup toolchain install
-          rustup component add llvm-tools
       - name: Build
         env:
           STEPS: ${{ matrix.steps }}
