@@ -170,7 +170,7 @@ async fn follow(
         let response = tokio::select! {
             response = responses.message() => response?.ok_or_else(|| Status::unavailable("the stream has ended"))?,
             revision = &mut *stopped, if last.is_none() => {
-                *last = revision.ok();
+                *last = Some(revision.expect("the writers have failed"));
                 continue;
             }
         };
