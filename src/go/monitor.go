@@ -20,6 +20,9 @@ const (
 	pollInterval = time.Second
 	// A stream asks for the progress of this many watches per poll, on average.
 	reportsPerPoll = 200
+	// Each monitor resumes its watches this much later than the one before. All of them at once
+	// would leave the members no time for renewals, which also report forced releases.
+	resumeInterval = 250 * time.Millisecond
 )
 
 // A bookmark is the revision from which a lock's watch resumes.
@@ -47,6 +50,8 @@ type monitor struct {
 	mu     sync.Mutex
 	// A lock's session id is also the id of its watch.
 	locks map[uint64]*Lock
+	// The pause before a broken stream is replaced.
+	resumeDelay time.Duration
 }
 
 // monitorFor gives the lock to a monitor that has room.
@@ -59,6 +64,7 @@ func (c *Client) monitorFor(lock *Lock) *monitor {
 		}
 	}
 	m := &monitor{client: c, wake: make(signal, 1), locks: map[uint64]*Lock{}}
+	m.resumeDelay = time.Duration(len(c.monitors)) * resumeInterval
 	m.add(lock)
 	c.monitors = append(c.monitors, m)
 	c.tasks.Go(m.run)
@@ -96,8 +102,13 @@ func (m *monitor) run() {
 			return
 		case <-m.wake:
 		}
+		var delay time.Duration
 		for failures := 0; ; failures++ {
-			err := m.client.retry(ctx, m.follow)
+			err := m.client.retry(ctx, func(ctx context.Context, via *route) error {
+				sleep(ctx, delay)
+				delay = m.resumeDelay
+				return m.follow(ctx, via)
+			})
 			if err == nil || ctx.Err() != nil {
 				break
 			}

@@ -34,6 +34,12 @@ final class Monitor {
   /** A stream asks for the progress of this many watches per poll, on average. */
   private static final int REPORTS_PER_POLL = 200;
 
+  /**
+   * Each monitor resumes its watches this much later than the one before. All of them at once would
+   * leave the members no time for renewals, which also report forced releases.
+   */
+  private static final Duration RESUME_INTERVAL = Duration.ofMillis(250);
+
   /** The revision from which a lock's watch resumes. Only the lock's monitor uses it. */
   static final class Bookmark {
     private Route.History history;
@@ -59,12 +65,14 @@ final class Monitor {
   }
 
   private final Calls calls;
+  private final Duration resumeDelay;
 
   /** A lock's session id is also the id of its watch. */
   private final Map<Long, Lock> locks = new ConcurrentHashMap<>();
 
   private volatile Ending added = new Ending();
   private boolean isRefused;
+  private boolean isResuming;
 
   // The state of the current stream.
   private Map<Long, Lock> known;
@@ -74,8 +82,9 @@ final class Monitor {
   private long askedAt;
   private long polls;
 
-  Monitor(Calls calls) {
+  Monitor(Calls calls, int monitorsBefore) {
     this.calls = calls;
+    resumeDelay = RESUME_INTERVAL.multipliedBy(monitorsBefore);
   }
 
   /** Returns false if the monitor is full. Callers take turns. */
@@ -94,6 +103,7 @@ final class Monitor {
     while (!open.isOver()) {
       added = new Ending();
       if (locks.isEmpty()) {
+        isResuming = false;
         open.and(added).sleep();
       }
       try {
@@ -114,7 +124,8 @@ final class Monitor {
     unwatched.clear();
     askedAt = 0;
     polls = 0;
-    limit.atMost(Turnstile.spread()).sleep();
+    limit.atMost(Turnstile.spread().plus(isResuming ? resumeDelay : Duration.ZERO)).sleep();
+    isResuming = true;
     try (var stream = new Stream<>(route, Rpc.WATCH)) {
       stream.start();
       do {

@@ -174,7 +174,7 @@ public final class Ringfence implements AutoCloseable {
           return;
         }
       }
-      var monitor = new Monitor(calls);
+      var monitor = new Monitor(calls, monitors.size());
       monitor.add(lock);
       monitors.add(monitor);
       calls.spawn(monitor::run);
