@@ -242,7 +242,12 @@ def watches_resume_in_turns(stage: Stage) -> None:
     @stage.each
     def waits_for_answers(one: Driver) -> None:
         def resumed() -> int:
-            return len(set(re.findall(one.name(r"herd/\d+/").encode(), proxy.heard[before:])))
+            sent = [bytes(proxy.heard[before:])]
+            # These two use one connection. When they leave a silent one, they cancel its watches.
+            if one.client in ("go", "java"):
+                sent = [bytes(data) for data in list(proxy.unanswered.values())]
+            key = one.name(r"herd/\d+/").encode()
+            return max((len(set(re.findall(key, data))) for data in sent), default=0)
 
         until("a watch resumes", resumed)
         time.sleep(1)

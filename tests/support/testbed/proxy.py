@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
@@ -50,6 +50,8 @@ class Proxy:
         self.bytes_per_second: int | None = None
         # All that the clients have sent.
         self.heard = bytearray()
+        # What each connection has sent since it was muted.
+        self.unanswered: dict[asyncio.StreamWriter, bytearray] = defaultdict(bytearray)
         # If this returns bytes, the proxy answers with them, and ends the connection.
         self.refusal: Callable[[bytes], bytes | None] = lambda request: None
         groups = [ports] if balances else [[port] for port in ports]
@@ -156,6 +158,8 @@ class Proxy:
                 self.heard += data
                 if self.muting and self.muting in data:
                     self.muted.add(client)
+                if client in self.muted:
+                    self.unanswered[client] += data
                 if refusal := self.refusal(data):
                     client.write(refusal)
                     break
