@@ -112,7 +112,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 		// The stream has no heartbeat, but a new one begins with the current leader.
 		quiet := silence{factor: 2}
 		err := e.client.retry(ctx, func(ctx context.Context, via *route) error {
-			leave := e.client.resumes.enter(ctx, last != nil)
+			leave := e.client.resumes.enter(ctx, via, last != nil)
 			defer leave()
 			ctx, cut := context.WithCancel(ctx)
 			defer cut()

@@ -22,7 +22,7 @@ type turnstile chan struct{}
 
 // enter waits for a turn, unless the stream is new. The caller calls leave at the member's first
 // answer, and may call it again. When ctx ends, enter returns, and the caller's next call fails.
-func (t turnstile) enter(ctx context.Context, isResuming bool) (leave func()) {
+func (t turnstile) enter(ctx context.Context, via *route, isResuming bool) (leave func()) {
 	if !isResuming {
 		return func() {}
 	}
@@ -32,6 +32,11 @@ func (t turnstile) enter(ctx context.Context, isResuming bool) (leave func()) {
 	}
 	select {
 	case t <- struct{}{}:
+		// A route's end reaches its calls one by one. The turns that the first ones give up must
+		// not open more streams on it.
+		if via.ctx.Err() != nil {
+			<-ctx.Done()
+		}
 		return sync.OnceFunc(func() { <-t })
 	case <-ctx.Done():
 		return func() {}

@@ -73,7 +73,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOptio
 
 // follow reads one stream. It returns nil when the program leaves its loop.
 func (w *watch) follow(ctx context.Context, via *route) error {
-	leave := w.resumes.enter(ctx, w.history != nil)
+	leave := w.resumes.enter(ctx, via, w.history != nil)
 	defer leave()
 	if err := w.checkHistory(ctx, via); err != nil {
 		return err
