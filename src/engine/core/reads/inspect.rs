@@ -5,7 +5,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::claims::queues::Queue;
+use crate::claims::keys::split_claim_key;
+use crate::claims::queues::{Queue, QueuedClaim};
 use crate::command::{SessionId, SessionKind, Span, Token};
 use crate::keyspace::PackedVersion;
 use crate::keyspace::span::Interval;
@@ -61,6 +62,18 @@ impl State {
         queues.take_while(move |(name, _)| names.contains(name)).map(|(name, queue)| QueueRef { name, queue })
     }
 
+    /// Finds the claim that has this key.
+    pub fn claim_ref(&self, key: &[u8]) -> Option<ClaimRef<'_>> {
+        let (name, _) = split_claim_key(key)?;
+        let queue = self.queues.get(name)?;
+        // Most claims are the first of their queue. Finding those needs no search among all keys.
+        if let Some((token, first)) = queue.iter().next().filter(|(_, first)| first.key == key) {
+            return Some(ClaimRef::new(queue, token, first));
+        }
+        let (_, token) = self.claim_of(key)?;
+        Some(ClaimRef::new(queue, token, queue.get(token)?))
+    }
+
     /// Iterates over these live keys, in order.
     pub fn keys_in(&self, keys: &Span) -> impl Iterator<Item = KeyVersion<&[u8]>> + use<'_> {
         self.keyspace.scan(&Interval::from(keys)).map(PackedVersion::fields)
@@ -100,13 +113,19 @@ impl<'a> QueueRef<'a> {
 
     /// Iterates over the owners, then the waiters.
     pub fn claims(self) -> impl Iterator<Item = ClaimRef<'a>> {
-        self.queue.iter().map(move |(token, claim)| ClaimRef {
+        self.queue.iter().map(move |(token, claim)| ClaimRef::new(self.queue, token, claim))
+    }
+}
+
+impl<'a> ClaimRef<'a> {
+    fn new(queue: &Queue, token: Token, claim: &'a QueuedClaim) -> Self {
+        Self {
             token,
             key: &claim.key,
             session: claim.session,
             claimed_wall_ms: claim.claimed_wall_ms,
-            granted_wall_ms: (token <= self.queue.frontier()).then_some(claim.granted_wall_ms),
-        })
+            granted_wall_ms: (token <= queue.frontier()).then_some(claim.granted_wall_ms),
+        }
     }
 }
 

@@ -3,8 +3,7 @@
 //! All renewals of a batch get their answers at once. For 100 000 sessions, their lists would keep
 //! the runtime from Raft's heartbeats, so the long ones are built on a blocking thread.
 
-use bytes::Bytes;
-use ringfence_core::{SessionId, Span, State, Token, query::ClaimByKey};
+use ringfence_core::{SessionId, State, Token};
 
 /// The claims of a session, each with its token and whether it owns its lock.
 pub type Claims = Vec<(Token, bool)>;
@@ -25,21 +24,10 @@ pub(super) fn list(state: &State, ids: &[SessionId]) -> Vec<Option<Claims>> {
     let claims_of = |id: &SessionId| {
         let Some(session) = state.session_ref(*id) else { return Some(Claims::new()) };
         keys_left = keys_left.checked_sub(session.key_count())?;
-        Some(session.keys().filter_map(|key| first_claim(state, key).or_else(|| any_claim(state, key))).collect())
+        let claims = session.keys().filter_map(|key| state.claim_ref(key));
+        Some(claims.map(|claim| (claim.token, claim.granted_wall_ms.is_some())).collect())
     };
     ids.iter().map(claims_of).collect()
-}
-
-/// Most claims are the first of their queue. Finding those needs no search among all keys.
-fn first_claim(state: &State, key: &Bytes) -> Option<(Token, bool)> {
-    let name = key.slice(..key.iter().rposition(|byte| *byte == b'/')?);
-    let first = state.queues_in(&Span::Key(name)).next()?.claims().next()?;
-    (first.key == key).then_some((first.token, first.granted_wall_ms.is_some()))
-}
-
-fn any_claim(state: &State, key: &Bytes) -> Option<(Token, bool)> {
-    let claim = state.read(&ClaimByKey { key: key.clone() }).ok()??;
-    Some((claim.token, claim.owner))
 }
 
 #[cfg(test)]
