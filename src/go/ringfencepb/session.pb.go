@@ -28,7 +28,7 @@ const (
 	ClaimsReport_CLAIMS_REPORT_UNSUPPORTED ClaimsReport = 0
 	// The lists have all of the session's claims.
 	ClaimsReport_CLAIMS_REPORT_COMPLETE ClaimsReport = 1
-	// The renewal counts, but says nothing about claims. Either the member didn't catch up within a
+	// The renewal counts, but says nothing about claims. Either the member didn't list them within a
 	// tenth of the TTL or a second, or the message's sessions have over 20000 keys. Check the claims
 	// at another member, or renew fewer sessions in one message.
 	ClaimsReport_CLAIMS_REPORT_OMITTED ClaimsReport = 2
