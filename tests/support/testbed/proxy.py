@@ -50,7 +50,7 @@ class Proxy:
         self.bytes_per_second: int | None = None
         # All that the clients have sent.
         self.heard = bytearray()
-        # What each connection has sent since it was muted.
+        # Each connection has sent these bytes since it was muted.
         self.unanswered: dict[asyncio.StreamWriter, bytearray] = defaultdict(bytearray)
         # If this returns bytes, the proxy answers with them, and ends the connection.
         self.refusal: Callable[[bytes], bytes | None] = lambda request: None
