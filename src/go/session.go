@@ -244,11 +244,11 @@ func (r *renewer) collect() (due []*session, isOverdue bool, next time.Time) {
 	now := time.Now()
 	r.next = now.Add(time.Hour)
 	for s, plan := range r.sessions {
+		if s.check() != nil {
+			delete(r.sessions, s)
+			continue
+		}
 		if plan.due.Sub(now) < s.ttl/20 {
-			if s.check() != nil {
-				delete(r.sessions, s)
-				continue
-			}
 			isOverdue = isOverdue || plan.isUnanswered
 			// An unanswered renewal is repeated, but stays open: a late answer still counts.
 			*plan = schedule{now.Add(s.ttl / 6), true}
