@@ -59,6 +59,7 @@ impl<'a> Finale<'a> {
         }
         self.injected.borrow_mut().core.clone_from(&core);
         faults.mend(&core).await;
+        core.iter().for_each(|id| world.end_delays(*id));
         for (from, to, late) in links.into_iter().filter(|(from, to, _)| !core.contains(from) || !core.contains(to)) {
             info!(from, to, ?late, "a link stays broken");
             let (from, to) = (Machine::Server(from), Machine::Server(to));

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures::channel::oneshot;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_probes::hooks::{Fate, Message, THREAD_MS, Transit};
 
@@ -94,6 +95,8 @@ pub(super) struct Net {
     pub(super) applies: BTreeMap<u64, Duration>,
     /// Each server's delay in learning that a quorum has confirmed a linearizable read.
     pub(super) confirmations: BTreeMap<u64, Duration>,
+    /// Each server's work that a fault holds up until the server's repair.
+    pub(super) held_up: BTreeMap<u64, Vec<oneshot::Sender<()>>>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
@@ -132,6 +135,7 @@ impl Net {
             syncs: BTreeMap::new(),
             applies: BTreeMap::new(),
             confirmations: BTreeMap::new(),
+            held_up: BTreeMap::new(),
             cut: BTreeSet::new(),
             behind: BTreeSet::new(),
             narrow: BTreeSet::new(),

@@ -2,6 +2,7 @@
 
 use std::{rc::Rc, sync::Weak, time::Duration};
 
+use futures::channel::oneshot;
 use madsim::task::NodeId;
 use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 
@@ -66,6 +67,12 @@ impl hooks::World for WorldHooks {
         let Some(world) = self.world() else { return Transit::default() };
         let Some(link) = machine(from).zip(machine(to)) else { return Transit::default() };
         world.inner().transit(link)
+    }
+
+    fn notify_of_repair(&self, waiter: oneshot::Sender<()>) {
+        if let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) {
+            world.inner().net.held_up.entry(id).or_default().push(waiter);
+        }
     }
 
     fn links(&self) -> bool {

@@ -82,6 +82,12 @@ impl World {
         self.inner().net.confirmations.insert(id, time);
     }
 
+    /// Lets a server's syncs, applies and snapshots go on, if a past fault still holds them up.
+    pub fn end_delays(&self, id: u64) {
+        let waiters = self.inner().net.held_up.remove(&id);
+        waiters.into_iter().flatten().for_each(|waiter| _ = waiter.send(()));
+    }
+
     pub(super) fn note_weather(&self) {
         let net = &self.inner().net;
         let (late, lossy) = net.weather();

@@ -1,12 +1,34 @@
 //! Lets threads and readers take time, in the seeds that draw such a delay. Without it, nothing
 //! could happen between the start and the end of their work.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use futures::{FutureExt as _, channel::oneshot};
+use futures::{FutureExt as _, channel::oneshot, future::select};
 use madsim::{rand::random, time::sleep};
 
-use crate::hooks::{THREAD_MS, limit};
+use crate::hooks::{THREAD_MS, ask, limit};
+
+/// A shorter delay can be that of a working disk, so a repair leaves it alone.
+const FAULTY_FROM: Duration = Duration::from_millis(250);
+
+/// Waits until the current server is next repaired as part of a majority, perhaps for ever.
+pub(crate) async fn repaired() {
+    let (waiter, notified) = oneshot::channel();
+    ask(|world| world.notify_of_repair(waiter));
+    if notified.await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Sleeps for a time that a fault may have set. The server's repair cuts a long sleep short,
+/// because the bound for availability counts from that moment.
+pub async fn sleep_unless_repaired(time: Duration) {
+    if time < FAULTY_FROM {
+        sleep(time).await;
+    } else {
+        select(pin!(sleep(time)), pin!(repaired())).await;
+    }
+}
 
 /// Sleeps for a random time up to the delay of this name, but mostly for much less.
 pub async fn linger(name: &'static str) {

@@ -4,6 +4,8 @@
 use std::{any::Any, cell::RefCell, rc::Rc, time::Duration};
 
 #[cfg(madsim)]
+use futures::channel::oneshot;
+#[cfg(madsim)]
 use madsim::task::NodeId;
 
 /// A Raft message or a client's call that is about to be sent.
@@ -120,6 +122,9 @@ pub trait World {
     /// Decides the fate of a TCP segment between two nodes.
     #[cfg(madsim)]
     fn transit(&self, from: NodeId, to: NodeId) -> Transit;
+    /// Notifies `waiter` when the current server is next repaired as part of a majority.
+    #[cfg(madsim)]
+    fn notify_of_repair(&self, waiter: oneshot::Sender<()>);
     /// Returns true if the clients on the current node may use links.
     fn links(&self) -> bool;
     /// Returns the current server's delay before it applies committed entries.

@@ -4,7 +4,10 @@ use std::{future::Future, pin::Pin, time::Duration};
 
 use madsim::{task::JoinHandle, time::sleep};
 
-use crate::hooks::{Fate, Happening, Message, ask, fate, happened};
+use crate::{
+    delays::{repaired, sleep_unless_repaired},
+    hooks::{Fate, Happening, Message, ask, fate, happened},
+};
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees. A
 /// delayed message is still delivered if the sender stops waiting or crashes. The sender gets
@@ -50,15 +53,22 @@ fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> J
     madsim::task::spawn(Box::pin(work) as Pin<Box<dyn Future<Output = T> + Send>>)
 }
 
-/// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or forever if
-/// the message hangs. Returns false if the stream breaks at this message.
+/// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or while the
+/// message hangs. Returns false if the stream breaks at this message.
 pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
     let time = ask(|world| world.send_time(to, bytes));
     // madsim rounds shorter sleeps up.
     if time.as_millis() > 0 {
         sleep(time).await;
     }
-    match fate(Message { kind, from: 1, to }) {
+    let message = Message { kind, from: 1, to };
+    let mut drawn = fate(message);
+    // TCP resends a chunk over a repaired link. Entries go on hanging, to test their short timeout.
+    while matches!(drawn, Fate::Hang) && kind == "snapshot" {
+        repaired().await;
+        drawn = fate(message);
+    }
+    match drawn {
         Fate::Deliver => true,
         Fate::Delay(late) | Fate::Twice(late) => {
             sleep(late).await;
@@ -113,6 +123,6 @@ pub fn server_at(address: &str) -> u64 {
 /// Sleeps, but sets no timer for a time of zero.
 async fn pause(time: Duration) {
     if !time.is_zero() {
-        sleep(time).await;
+        sleep_unless_repaired(time).await;
     }
 }

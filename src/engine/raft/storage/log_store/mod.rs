@@ -150,7 +150,7 @@ impl LogStore {
     pub async fn file_written(&self) {
         /// One sync for the file and one for its directory.
         const SYNCS: u32 = 2;
-        tokio::time::sleep(self.shared.engine.sync_time() * SYNCS).await;
+        ringfence_probes::delays::sleep_unless_repaired(self.shared.engine.sync_time() * SYNCS).await;
     }
 
     pub fn disk_bytes(&self) -> u64 {

@@ -5,7 +5,10 @@ use std::io;
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
-use ringfence_probes::hooks::{Happening, happened};
+use ringfence_probes::{
+    delays::sleep_unless_repaired,
+    hooks::{Happening, happened},
+};
 use tokio::sync::mpsc;
 
 use super::worker::{Batch, Job, Worker};
@@ -54,7 +57,7 @@ async fn write(worker: &Worker, batch: &Batch) -> io::Result<()> {
     }
     let sync_time = worker.engine.sync_time();
     if !sync_time.is_zero() {
-        tokio::time::sleep(sync_time).await;
+        sleep_unless_repaired(sync_time).await;
     }
     worker.write(&[], true)?;
     if batch.last.is_some() {
