@@ -13,7 +13,7 @@ use crate::{
 /// A schedule that once showed a bug.
 pub struct Regression {
     pub path: PathBuf,
-    /// `None` if a dependency or the simulator has the fix.
+    /// `None` if a dependency or the simulator has the fix, or a unit test guards it.
     pub mistake: Option<Bug>,
     pub schedule: Schedule,
 }

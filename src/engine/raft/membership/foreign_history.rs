@@ -6,25 +6,25 @@
 //! entries. It still answers heartbeats and vote requests, until the
 //! [comparison](crate::membership::comparison) decides which member has diverged.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
 use tonic::Status;
 
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LeaderId, LogId, TypeConfig};
 
 /// Remembers whether a leader has sent another history.
 #[derive(Default)]
 pub struct ForeignHistory {
-    is_committed: AtomicBool,
+    /// The newest leader that has committed another history.
+    committed_by: Mutex<Option<LeaderId>>,
 }
 
 impl ForeignHistory {
-    /// Whether a majority has committed entries that contradict this member's committed ones.
-    pub fn is_committed(&self) -> bool {
+    /// Whether this leader has committed entries that contradict this member's committed ones.
+    pub fn is_committed_by(&self, leader: LeaderId) -> bool {
         #[cfg(madsim)]
         ringfence_probes::plant!(OnlyHashesCompared => return false);
-        self.is_committed.load(Ordering::Acquire)
+        *self.committed_by.lock() == Some(leader)
     }
 
     /// Checks a request against the follower's `committed` entry. Removes the request's commit
@@ -49,11 +49,12 @@ impl ForeignHistory {
         // Within one history, ordering entries by log id and by index gives the same result. So a
         // different order proves a contradiction.
         let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
-        // Only a commit of this leader's own entry shows that a majority has its history now.
+        // Only a commit of this leader's own entry shows that a majority has accepted its history.
         let has_majority = request.leader_commit.is_some_and(|id| is_own(id) && id.index >= committed.index);
         request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
         if ids(request).any(contradicts) {
-            self.is_committed.fetch_or(has_majority, Ordering::AcqRel);
+            let mut newest = self.committed_by.lock();
+            *newest = (*newest).max(has_majority.then_some(request.vote.leader_id));
             return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
         }
         Ok(())
@@ -90,9 +91,10 @@ mod tests {
         history.check(&mut request(&[id(2, 10), id(3, 11)]), Some(id(2, 10))).unwrap();
         history.check(&mut request(&[id(1, 8), id(3, 9)]), Some(id(2, 10))).unwrap_err();
         history.check(&mut request(&[id(1, 10), id(1, 11)]), Some(id(2, 10))).unwrap_err();
-        assert!(!history.is_committed());
+        assert!(!history.is_committed_by(id(3, 0).leader_id));
         history.check(&mut request(&[id(1, 9), id(3, 10)]), Some(id(2, 10))).unwrap_err();
-        assert!(history.is_committed());
+        assert!(history.is_committed_by(id(3, 0).leader_id));
+        assert!(!history.is_committed_by(id(4, 0).leader_id), "the next leader may share this member's history");
     }
 
     #[test]

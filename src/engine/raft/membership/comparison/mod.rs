@@ -40,6 +40,7 @@ use crate::{
     network::{confirmations::Unconfirmed, forward::Forwarder},
     runtime::Runtime,
     storage::state_machine::checkpoints::Checkpoints,
+    types::LeaderId,
 };
 
 /// The pause between two comparisons. A comparison takes up to two rounds of requests, so a member
@@ -70,6 +71,8 @@ struct View {
     others: BTreeMap<u64, String>,
     voters: Vec<BTreeSet<u64>>,
     leader: Option<u64>,
+    /// The leader or candidate that has this member's vote.
+    voted_for: LeaderId,
 }
 
 impl Comparison {
@@ -202,7 +205,9 @@ impl Comparison {
         }
         // This member can never accept the majority's entries, but the hashes may not show that:
         // the entries may leave the state unchanged, or the others may have dropped the old hashes.
-        if self.parts.admission.foreign_history.is_committed() && has_majorities(&running, &view.voters) {
+        if self.parts.admission.foreign_history.is_committed_by(view.voted_for)
+            && has_majorities(&verdict::side_of(view.voted_for.node_id, running, &findings), &view.voters)
+        {
             return self.quarantine("the majority").await;
         }
         // If this member is the leader, it can't differ from the leader, so clear that alarm. A
@@ -220,6 +225,7 @@ impl Comparison {
             others: others.map(|(id, addresses)| (*id, addresses.peer.clone())).collect(),
             voters: metrics.membership_config.membership().get_joint_config().clone(),
             leader: metrics.current_leader,
+            voted_for: metrics.vote.leader_id,
         }
     }
 
