@@ -37,13 +37,13 @@ impl ForeignHistory {
         request: &mut AppendEntriesRequest<TypeConfig>,
         committed: Option<LogId>,
     ) -> Result<(), Status> {
-        let term = request.vote.leader_id.term;
-        let is_own = |id: LogId| id.leader_id.term == term;
+        let leader = request.vote.leader_id;
+        let is_own = |id: LogId| id.leader_id == leader;
         // Until its first commit, an openraft leader repeats the commit index that it last heard,
         // even if it refused that history. A follower would take that id for its own entry's.
         request.leader_commit = request.leader_commit.filter(|id| is_own(*id) || ids(request).any(|sent| sent == *id));
         // Let a deposed leader's request through: raft answers it with the higher vote.
-        let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
+        let Some(committed) = committed.filter(|committed| committed.leader_id <= leader) else {
             return Ok(());
         };
         // Within one history, ordering entries by log id and by index gives the same result. So a
@@ -54,7 +54,7 @@ impl ForeignHistory {
         request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
         if ids(request).any(contradicts) {
             let mut newest = self.committed_by.lock();
-            *newest = (*newest).max(has_majority.then_some(request.vote.leader_id));
+            *newest = (*newest).max(has_majority.then_some(leader));
             return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
         }
         Ok(())
@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn an_earlier_leaders_commit_index_counts_only_with_its_entry() {
-        for (commit, counts) in [(id(2, 11), false), (id(2, 10), true), (id(3, 12), true)] {
+        let of_same_term = LogId { leader_id: LeaderId { term: 3, node_id: 0 }, index: 11 };
+        for (commit, counts) in [(id(2, 11), false), (of_same_term, false), (id(2, 10), true), (id(3, 12), true)] {
             let mut sent = AppendEntriesRequest { leader_commit: Some(commit), ..request(&[id(2, 10), id(3, 11)]) };
             check(&mut sent, Some(id(2, 10))).unwrap();
             assert_eq!(sent.leader_commit, counts.then_some(commit));
