@@ -158,10 +158,7 @@ fn late_events(
     for (at, reached) in messages.chain([(wait.until, None)]) {
         let then = at.saturating_sub(NOTICE_MAX);
         let known = applied[..applied.partition_point(|applied| applied.at <= then)].last().map(|last| last.revision);
-        // A server that lags may hold a stream up, while it waits for the writes that it has
-        // acknowledged.
-        if let Some((received, known)) = received.zip(known).filter(|_| then > since && known >= facts.newest_at(then))
-        {
+        if let Some((received, known)) = received.zip(known).filter(|_| then > since) {
             findings.judged_if("told_in_time: watchers", !is_excused(facts.history, wait, at));
             let newer = &facts.versions[facts.versions.partition_point(|(_, version)| version.revision <= received)..];
             let mut due = newer.iter().map(|(_, version)| *version).take_while(|version| version.revision <= known);

@@ -39,6 +39,9 @@ pub enum Freshness {
     Linearizable,
     /// The answer comes from the locally applied state, once that state has reached this revision.
     AtLeast(Revision),
+    /// The answer comes from the locally applied state at once, even if that lacks writes which
+    /// this member has acknowledged. Use it for a past revision that this member has applied.
+    Applied,
 }
 
 /// This member's service for one caller. [`Callers`] creates it. Cheap to clone.
@@ -138,13 +141,16 @@ impl Service {
         Box::pin(async move {
             self.count().await?;
             self.member().history.reads.add_one();
-            if let Freshness::AtLeast(revision) = freshness {
-                return Ok(self.member().reader.at_least(revision).await?);
+            match freshness {
+                Freshness::Applied => Ok(()),
+                Freshness::AtLeast(revision) => Ok(self.member().reader.at_least(revision).await?),
+                Freshness::Linearizable => {
+                    let span = self.principal.span();
+                    let confirmed = self.member().reader.linearizable().await;
+                    span.into_iter().for_each(TraceSpan::record_read);
+                    confirmed.map_err(|error| self.member().explain(error))
+                }
             }
-            let span = self.principal.span();
-            let confirmed = self.member().reader.linearizable().await;
-            span.into_iter().for_each(TraceSpan::record_read);
-            confirmed.map_err(|error| self.member().explain(error))
         })
     }
 
@@ -246,7 +252,7 @@ impl Service {
         let deletions = if wanted.no_delete { None } else { Some(self.member().hub.deletions(compacted)?) };
         let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
         let range = Range { revision: compacted, filter, ..Range::new(Select::Span(wanted.span.clone())) };
-        let (found, _) = self.read_range(range, Freshness::AtLeast(0)).await.ok().filter(|(found, _)| !found.more)?;
+        let (found, _) = self.read_range(range, Freshness::Applied).await.ok().filter(|(found, _)| !found.more)?;
         let puts = found.keys.into_iter().filter(|_| !wanted.no_put);
         let deleted = deletions.iter().flat_map(|change| &change.events).filter(|event| wanted.passes(event));
         Some(puts.chain(deleted.map(ringfence_core::Event::version)).collect())

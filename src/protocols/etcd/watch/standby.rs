@@ -21,7 +21,7 @@ pub async fn missed(
     let Span::Key(_) = filter.span else { return None };
     let mut found = loop {
         let range = Range { revision: compacted, ..Range::new(Select::Span(filter.span.clone())) };
-        match service.read_range(range, Freshness::AtLeast(0)).await {
+        match service.read_range(range, Freshness::Applied).await {
             Err(ServiceError::Refused(Refusal::RevisionCompacted { compacted: newer, .. })) if newer > compacted => {
                 compacted = newer
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use ringfence_core::{Command, Delete, Op, Put, Revision, Span, query::Stats};
+use ringfence_core::{Command, Delete, Op, Put, Reply, Revision, Span, TxnReply, query::Stats};
 use ringfence_replica::Replica;
 
 use super::*;
@@ -469,4 +469,17 @@ async fn a_compacted_revision_is_not_shown_without_the_deletions_that_a_snapshot
     cluster.fake.replica.install(index, state);
     assert_eq!(service.remains(revision, &all).await, None);
     assert_eq!(service.remains(revision, &Filter { no_delete: true, ..all }).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_compacted_revision_is_shown_without_waiting_for_later_writes() {
+    let (cluster, service) = crate::fake::service_at(2);
+    cluster.apply([txn([put("new", "v")])]);
+    let revision = cluster.fake.replica.revision();
+    cluster.apply([Command::Compact { revision }]);
+    let unapplied = TxnReply { succeeded: true, revision: revision + 5, results: Vec::new() };
+    cluster.proposer.inner.acknowledged.note(&[Ok(Reply::Txn(unapplied))]);
+    let key = Filter { no_delete: true, ..filter(Span::Key("new".into())) };
+    let shown = service.remains(revision, &key).now_or_never().expect("a wait holds up the stream's other watches");
+    assert_eq!(shown.unwrap().len(), 1);
 }
