@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Findings,
     facts::{Facts, time},
-    weather::Weather,
+    weather::{Weather, common, joined},
 };
 use crate::history::{Follower, History, MS, Machine, SECOND, Server, Time};
 
@@ -36,7 +36,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     findings.judged_if("lag", synced < sample.last && caught_up.contains(&id) && !is_excused());
                     if sample.at - since <= SLACK {
                         caught_up.insert(id);
-                    } else if sample.at - since > SLACK + 2 * weather.delay(settled, sample.at)
+                    } else if sample.at - since
+                        > SLACK
+                            + 2 * weather.delay(settled, sample.at)
+                            + sending_time(facts.history, (leader, id), since, sample.at)
                         && caught_up.remove(&id)
                         && !is_excused()
                     {
@@ -48,6 +51,11 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
     }
+}
+
+/// Returns for how long in this interval a link used all of its bandwidth.
+fn sending_time(history: &History, link: (Server, Server), from: Time, to: Time) -> Time {
+    common(&joined(history.full_links.get(&link).into_iter().flatten().copied()), from, to)
 }
 
 /// Whether one of two servers was down or paused in this interval, or their link was cut.
@@ -87,6 +95,15 @@ mod tests {
     fn a_follower_may_trail_but_not_fall_ever_further_behind() {
         accepts(check, &replicated(|last| last.saturating_sub(300)));
         rejects(check, &replicated(|last| last / 2), "behind its leader");
+    }
+
+    #[test]
+    fn a_follower_may_trail_for_as_long_as_its_link_is_full() {
+        let full =
+            |to, until| History { full_links: [((1, to), vec![(0, until)])].into(), ..replicated(|last| last / 2) };
+        accepts(check, &full(2, 4 * SECOND));
+        rejects(check, &full(2, SECOND), "behind its leader");
+        rejects(check, &full(3, 4 * SECOND), "behind its leader");
     }
 
     #[test]

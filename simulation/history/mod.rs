@@ -149,6 +149,8 @@ pub struct History {
     pub leaders: Vec<Led>,
     /// The samples of each server's replication, in order of time.
     pub replication: BTreeMap<Server, Vec<Replication>>,
+    /// The periods in which each link between servers used all of its bandwidth.
+    pub full_links: BTreeMap<(Server, Server), Vec<(Time, Time)>>,
     /// The servers' longest election timeout.
     pub election_timeout: Time,
     /// The samples of the logs on disk, in order of time.

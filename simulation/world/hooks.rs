@@ -87,8 +87,14 @@ impl hooks::World for WorldHooks {
 
     fn send_time(&self, to: u64, bytes: usize) -> Duration {
         let (Some(world), Some(Machine::Server(from))) = (self.world(), here()) else { return Duration::ZERO };
-        let now = Duration::from_nanos(world.recorder().now());
-        world.inner().net.send_time((from, to), bytes, now)
+        let now = world.recorder().now();
+        let time = world.inner().net.send_time((from, to), bytes, Duration::from_nanos(now));
+        // The sender doesn't wait for less.
+        if time.as_millis() > 0 {
+            let period = (now, now + time.as_nanos() as u64);
+            world.recorder().add(|history| history.full_links.entry((from, to)).or_default().push(period));
+        }
+        time
     }
 
     fn applies(&self) {
