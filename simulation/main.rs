@@ -118,7 +118,21 @@ fn list() {
     EXPECTED.iter().for_each(|expected| println!("  {:28} {}", expected.bug.name(), expected.what));
 }
 
+/// Ends the program quietly when its reader has gone, as after `| head`. Rust ignores SIGPIPE, so
+/// `println!` would panic.
+fn exit_on_closed_output() {
+    const ENDED_BY_SIGPIPE: i32 = 141;
+    let before = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        if info.payload_as_str().is_some_and(|text| text.starts_with("failed printing to stdout: Broken pipe")) {
+            std::process::exit(ENDED_BY_SIGPIPE);
+        }
+        before(info);
+    }));
+}
+
 fn main() -> ExitCode {
+    exit_on_closed_output();
     let arguments = Arguments::parse();
     if arguments.list {
         list();
