@@ -12,7 +12,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -51,6 +51,8 @@ pub fn stage_of(number: i32) -> Stage {
 /// Tracks this member's stage.
 pub struct Participation {
     stage: AtomicI32,
+    /// Whether this member has decided on its quarantine. A leader hands over before it enters it.
+    has_diverged: AtomicBool,
     /// A run id that changes with every restart, and is never 0. It lets the member refuse a
     /// readmission that was meant for an earlier run.
     pub start: u64,
@@ -93,6 +95,7 @@ impl Participation {
         }
         let participation = Self {
             stage: (stage as i32).into(),
+            has_diverged: false.into(),
             start: random_id(),
             joins,
             waits_for: Mutex::default(),
@@ -172,6 +175,16 @@ impl Participation {
     /// Returns the reason for the quarantine, unless it is a state that differs.
     pub fn quarantine_reason(&self) -> Option<String> {
         self.quarantine_reason.lock().clone()
+    }
+
+    /// Records that this member's state differs from the majority's.
+    pub fn note_divergence(&self) {
+        self.has_diverged.store(true, Ordering::Release);
+    }
+
+    /// Whether other members may copy this member's state, and judge their own by it.
+    pub fn shares_state(&self) -> bool {
+        !self.has_diverged.load(Ordering::Acquire) && self.stage() != Stage::Quarantined
     }
 
     /// Quarantines the member at once for this reason, and stores that in the background.

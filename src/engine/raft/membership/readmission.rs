@@ -203,7 +203,10 @@ impl Readmission {
         // openraft doesn't know of this transfer. If a purge passed the last entry that it has seen
         // at the member, it would send a snapshot of its own.
         let transfer = transfers.begin(id, Kind::Readmission, snapshot.meta.last_log_id, is_large(&disk.snapshots));
-        let answered = send_snapshot(client, header, disk.snapshots.clone(), snapshot.snapshot, pool.traffic()).await;
+        let participation = self.parts.participation.clone();
+        let may_go_on = move || participation.shares_state();
+        let answered =
+            send_snapshot(client, header, disk.snapshots.clone(), snapshot.snapshot, pool.traffic(), may_go_on).await;
         let answered = answered.map_err(|status| reason(&status))?;
         if answered != vote {
             return Err(format!("the member has seen a newer vote: {answered}"));

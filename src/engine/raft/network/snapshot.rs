@@ -3,7 +3,7 @@
 use std::{io::Read, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use openraft_rt::AsyncRuntime;
 use ringfence_proto::peer as pb;
 use ringfence_replica::blocking;
@@ -28,13 +28,15 @@ const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 /// The chunks that may still be on their way when the transport has taken the last one.
 const SNAPSHOT_CHUNKS_BUFFERED: usize = 6;
 
-/// Sends the header, with the file's length filled in, and then the snapshot file.
+/// Sends the header, with the file's length filled in, and then the snapshot file for as long as
+/// `may_go_on` returns true.
 pub async fn send_snapshot(
     mut client: pb::peer_client::PeerClient<Channel>,
     header: pb::SnapshotStart,
     snapshots: Snapshots,
     file: Box<SnapshotFile>,
     traffic: &Traffic,
+    may_go_on: impl Fn() -> bool + Send + 'static,
 ) -> Result<Vote, Status> {
     let target = header.sender.map_or(0, |sender| sender.to);
     let (in_flight, buffered) = (traffic.begin(target), SNAPSHOT_CHUNKS_BUFFERED * SNAPSHOT_CHUNK_BYTES);
@@ -43,15 +45,9 @@ pub async fn send_snapshot(
     let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
     let start = pb::SnapshotStart { bytes, ..header };
     let start = pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Start(start)) };
-    let chunks = futures::stream::unfold(Input(input), |input| async move {
-        let (input, data) = read_chunk(input).await?;
-        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, input))
-    });
-    // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
-    // snapshot.
     let moved = Arc::new(Notify::new());
     let (taken, sent) = (moved.clone(), Arc::downgrade(&in_flight));
-    let stream = futures::stream::once(async { start }).chain(chunks);
+    let stream = futures::stream::once(async { start }).chain(chunks(Input(input), may_go_on));
     #[cfg(madsim)]
     let stream = super::append::in_order("snapshot", target, stream).enumerate().then(|(number, chunk)| {
         futures::FutureExt::map(ringfence_probes::messages::wait_for_chunk(number), |()| chunk)
@@ -88,6 +84,16 @@ async fn while_progressing<T>(
 /// The snapshot file that is being sent. Closing a file that was pruned meanwhile takes long.
 struct Input(Bulky<Box<dyn Read + Send>>);
 
+/// If reading the file fails or the transfer may not go on, the stream ends early, and the receiver
+/// refuses the incomplete snapshot.
+fn chunks(input: Input, may_go_on: impl Fn() -> bool) -> impl Stream<Item = pb::SnapshotChunk> {
+    let chunks = futures::stream::unfold(input, |input| async move {
+        let (input, data) = read_chunk(input).await?;
+        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, input))
+    });
+    chunks.take_while(move |_| std::future::ready(may_go_on()))
+}
+
 async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
     let read = blocking(move || {
         let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
@@ -108,4 +114,21 @@ async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
 /// take it, before it reads and sends the file. For a smaller file, asking costs as much as trying.
 pub fn is_large(snapshots: &Snapshots) -> bool {
     snapshots.disk_bytes() >= 1 << 20
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_transfer_in_progress_ends_once_it_may_not_go_on() {
+        let file: Box<dyn Read + Send> = Box::new(std::io::repeat(7));
+        let may_go_on = Cell::new(true);
+        let mut chunks = Box::pin(chunks(Input(Bulky::new(file)), || may_go_on.get()));
+        assert!(chunks.next().await.is_some());
+        may_go_on.set(false);
+        assert!(chunks.next().await.is_none());
+    }
 }

@@ -204,7 +204,9 @@ impl Link {
         } else {
             let (sender, client) = (self.sender(), pool.client(&self.address, Lane::Bulk)?);
             let header = pb::SnapshotStart { sender, vote: Some(codec::vote_to(&vote)), ..Default::default() };
-            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot, pool.traffic()).await?
+            let participation = self.network.participation.clone();
+            let may_go_on = move || participation.shares_state();
+            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot, pool.traffic(), may_go_on).await?
         };
         if answer == vote {
             transfer.installed(vote);

@@ -144,8 +144,9 @@ impl Comparison {
         let checkpoint = checkpoints.up_to(index);
         let is_behind = checkpoint.is_some_and(|checkpoint| checkpoint.index < index);
         let leads_without_it = is_behind && self.leads_without(index).await;
-        let stage = admission.participation.stage().into();
-        pb::CompareResponse { instance, stage, checkpoint, leads_without_it }
+        let participation = &admission.participation;
+        let stage = if participation.shares_state() { participation.stage() } else { Stage::Quarantined };
+        pb::CompareResponse { instance, stage: stage.into(), checkpoint, leads_without_it }
     }
 
     /// Whether this member is the leader although its log ends before `index`, an index that
@@ -306,6 +307,7 @@ impl Comparison {
             return;
         }
         self.differs.store(true, Ordering::Release);
+        participation.note_divergence();
         let alarm = quarantine_alarm(*node, majority, SystemTime::now());
         alarms.raise(*node, alarm.clone());
         alarms.clear(AlarmKind::Differs, *node);
