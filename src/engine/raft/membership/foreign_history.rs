@@ -17,6 +17,8 @@ use crate::types::{LeaderId, LogId, TypeConfig};
 pub struct ForeignHistory {
     /// The newest leader that has committed another history.
     committed_by: Mutex<Option<LeaderId>>,
+    /// The newest leader whose entries were refused, and this member's committed entry at that time.
+    refused: Mutex<Option<(LeaderId, LogId)>>,
 }
 
 impl ForeignHistory {
@@ -25,6 +27,12 @@ impl ForeignHistory {
         #[cfg(madsim)]
         ringfence_probes::plant!(OnlyHashesCompared => return false);
         *self.committed_by.lock() == Some(leader)
+    }
+
+    /// Whether this leader's entries contradict this member's `committed` entry. A refusal stops
+    /// counting when that entry changes, because a snapshot may have replaced the member's history.
+    pub fn refuses(&self, leader: LeaderId, committed: Option<LogId>) -> bool {
+        committed.is_some_and(|committed| *self.refused.lock() == Some((leader, committed)))
     }
 
     /// Checks a request against the follower's `committed` entry. Removes the request's commit
@@ -53,12 +61,18 @@ impl ForeignHistory {
         let has_majority = request.leader_commit.is_some_and(|id| is_own(id) && id.index >= committed.index);
         request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
         if ids(request).any(contradicts) {
-            let mut newest = self.committed_by.lock();
-            *newest = (*newest).max(has_majority.then_some(leader));
+            keep_newest(&self.refused, Some((leader, committed)));
+            keep_newest(&self.committed_by, has_majority.then_some(leader));
             return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
         }
         Ok(())
     }
+}
+
+/// A former leader's request can arrive late.
+fn keep_newest<T: Copy + Ord>(known: &Mutex<T>, seen: T) {
+    let mut known = known.lock();
+    *known = seen.max(*known);
 }
 
 /// Returns the ids of the entries that a request names.
@@ -95,6 +109,17 @@ mod tests {
         history.check(&mut request(&[id(1, 9), id(3, 10)]), Some(id(2, 10))).unwrap_err();
         assert!(history.is_committed_by(id(3, 0).leader_id));
         assert!(!history.is_committed_by(id(4, 0).leader_id), "the next leader may share this member's history");
+    }
+
+    #[test]
+    fn a_refusal_lasts_until_the_leader_or_the_committed_entry_changes() {
+        let (history, leader, committed) = (ForeignHistory::default(), id(3, 0).leader_id, Some(id(2, 10)));
+        history.check(&mut request(&[id(2, 10), id(3, 11)]), committed).unwrap();
+        assert!(!history.refuses(leader, committed));
+        history.check(&mut request(&[id(1, 8), id(3, 9)]), committed).unwrap_err();
+        assert!(history.refuses(leader, committed));
+        assert!(!history.refuses(id(4, 0).leader_id, committed));
+        assert!(!history.refuses(leader, Some(id(3, 50))));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! A member never quarantines another member. Nothing is blocked by a member that doesn't answer,
 //! or that runs a release without this comparison.
 
+mod sides;
 mod verdict;
 
 use std::{
@@ -31,16 +32,17 @@ use ringfence_consensus::{Alarm, AlarmKind};
 use ringfence_proto::peer as pb;
 use ringfence_replica::Replica;
 
-use self::verdict::Finding;
+use self::{sides::Sides, verdict::Finding};
 use super::{participation::Stage, parts::Parts, sender_check::Admission};
 use crate::{
     alarms::{alarm, named},
+    codec,
     handle::{leading_term, read_state},
     majority::has_majorities,
     network::{confirmations::Unconfirmed, forward::Forwarder},
     runtime::Runtime,
     storage::state_machine::checkpoints::Checkpoints,
-    types::LeaderId,
+    types::{LeaderId, LogId},
 };
 
 /// The pause between two comparisons. A comparison takes up to two rounds of requests, so a member
@@ -146,7 +148,24 @@ impl Comparison {
         let leads_without_it = is_behind && self.leads_without(index).await;
         let participation = &admission.participation;
         let stage = if participation.shares_state() { participation.stage() } else { Stage::Quarantined };
-        pb::CompareResponse { instance, stage: stage.into(), checkpoint, leads_without_it }
+        pb::CompareResponse {
+            instance,
+            stage: stage.into(),
+            checkpoint,
+            leads_without_it,
+            committed: self.committed().as_ref().map(codec::log_id_to),
+            refuses_sender: self.refuses(sender.node),
+        }
+    }
+
+    fn committed(&self) -> Option<LogId> {
+        self.parts.raft.data_metrics().borrow_watched().local_committed
+    }
+
+    /// Whether `member` leads, and its entries contradict this member's committed ones.
+    fn refuses(&self, member: u64) -> bool {
+        let leader = self.parts.raft.server_metrics().borrow_watched().vote.leader_id;
+        leader.node_id == member && self.parts.admission.foreign_history.refuses(leader, self.committed())
     }
 
     /// Whether this member is the leader although its log ends before `index`, an index that
@@ -185,12 +204,17 @@ impl Comparison {
             return;
         }
         let view = self.view();
-        let (mut findings, mut agreeing, mut running) = (BTreeMap::new(), BTreeSet::from([own]), BTreeSet::new());
+        let (mut findings, mut agreeing, mut sides) = (BTreeMap::new(), BTreeSet::from([own]), Sides::default());
         let mut answers = self.ask(&view, view.others.keys().copied(), applied);
         while let Some((id, answer)) = answers.next().await {
             let Some(answer) = answer else { continue };
-            running.insert(id);
-            let Some(finding) = self.finding(&answer) else { continue };
+            sides.note(id, &answer, view.voted_for);
+            let Some(finding) = self.finding(&answer) else {
+                if self.refuses(id) {
+                    self.note_leader(id, Finding::Differs(applied)).await;
+                }
+                continue;
+            };
             findings.insert(id, finding);
             agreeing.extend(matches!(finding, Finding::Same(_)).then_some(id));
             if let Some(majority) = self.outvoted_by(&view, &findings).await {
@@ -204,12 +228,12 @@ impl Comparison {
                 break;
             }
         }
-        // This member can never accept the majority's entries, but the hashes may not show that:
-        // the entries may leave the state unchanged, or the others may have dropped the old hashes.
-        if self.parts.admission.foreign_history.is_committed_by(view.voted_for)
-            && has_majorities(&verdict::side_of(view.voted_for.node_id, running, &findings), &view.voters)
-        {
+        let foreign_history = &self.parts.admission.foreign_history;
+        if foreign_history.is_committed_by(view.voted_for) && has_majorities(&sides.with_leader, &view.voters) {
             return self.quarantine("the majority").await;
+        }
+        if has_majorities(&sides.refusing, &view.voters) {
+            return self.quarantine(&named(&sides.refusing)).await;
         }
         // If this member is the leader, it can't differ from the leader, so clear that alarm. A
         // follower with a different state raises its own alarm.

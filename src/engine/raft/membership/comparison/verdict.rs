@@ -43,18 +43,6 @@ pub fn opponents(findings: &BTreeMap<u64, Finding>) -> BTreeSet<u64> {
     findings.iter().filter(|(_, finding)| opposes(finding)).map(|(id, _)| *id).collect()
 }
 
-/// Returns the running members that may share a leader's history. The leader's commits don't prove
-/// that they do: a member may have lost those entries in a rollback.
-pub fn side_of(leader: u64, mut running: BTreeSet<u64>, findings: &BTreeMap<u64, Finding>) -> BTreeSet<u64> {
-    if !running.contains(&leader) {
-        return BTreeSet::new();
-    }
-    if findings.get(&leader).is_some_and(|finding| finding.is_difference()) {
-        running.retain(|id| findings.get(id).is_none_or(|finding| finding.is_difference()));
-    }
-    running
-}
-
 /// Finds a majority whose members share a history that differs from this member's history. `own`
 /// and `hashes` must be hashes at the same index.
 ///
@@ -102,19 +90,6 @@ mod tests {
     fn a_member_that_shares_entries_which_the_leader_lacks_is_no_opponent() {
         let findings = BTreeMap::from([(2, Finding::Same(425)), (3, Finding::LeadsWithout(205))]);
         assert_eq!(opponents(&findings), BTreeSet::from([3]));
-    }
-
-    #[test]
-    fn a_member_that_agrees_with_this_one_is_not_on_the_side_of_a_leader_that_differs() {
-        use Finding::{Behind, Differs, Same};
-        let side = |leader, findings: &[_]| {
-            Vec::from_iter(side_of(leader, [2, 3].into(), &findings.iter().copied().collect()))
-        };
-        assert_eq!(side(3, &[(2, Same(9)), (3, Differs(9))]), [3]);
-        assert_eq!(side(3, &[(2, Behind(1)), (3, Differs(9))]), [3]);
-        assert_eq!(side(3, &[(2, Same(9)), (3, Same(9))]), [2, 3], "only empty entries differ");
-        assert_eq!(side(3, &[(3, Differs(9))]), [2, 3], "member 2 has forgotten the hash");
-        assert!(side(4, &[(2, Same(9)), (3, Same(9))]).is_empty(), "the leader is silent or quarantined");
     }
 
     #[test]
