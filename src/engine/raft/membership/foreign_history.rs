@@ -32,6 +32,8 @@ impl ForeignHistory {
     /// Whether this leader's entries contradict this member's `committed` entry. A refusal stops
     /// counting when that entry changes, because a snapshot may have replaced the member's history.
     pub fn refuses(&self, leader: LeaderId, committed: Option<LogId>) -> bool {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OnlyHashesCompared => return false);
         committed.is_some_and(|committed| *self.refused.lock() == Some((leader, committed)))
     }
 
