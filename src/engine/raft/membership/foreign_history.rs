@@ -17,7 +17,7 @@ use crate::types::{LeaderId, LogId, TypeConfig};
 pub struct ForeignHistory {
     /// The newest leader that has committed another history.
     committed_by: Mutex<Option<LeaderId>>,
-    /// The newest leader whose entries were refused, and this member's committed entry at that time.
+    /// The newest leader whose entries were refused, and this member's committed entry then.
     refused: Mutex<Option<(LeaderId, LogId)>>,
 }
 

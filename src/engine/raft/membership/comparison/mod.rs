@@ -153,19 +153,19 @@ impl Comparison {
             stage: stage.into(),
             checkpoint,
             leads_without_it,
-            committed: self.committed().as_ref().map(codec::log_id_to),
+            committed: self.local_committed().as_ref().map(codec::log_id_to),
             refuses_sender: self.refuses(sender.node),
         }
     }
 
-    fn committed(&self) -> Option<LogId> {
+    fn local_committed(&self) -> Option<LogId> {
         self.parts.raft.data_metrics().borrow_watched().local_committed
     }
 
     /// Whether `member` leads, and its entries contradict this member's committed ones.
     fn refuses(&self, member: u64) -> bool {
         let leader = self.parts.raft.server_metrics().borrow_watched().vote.leader_id;
-        leader.node_id == member && self.parts.admission.foreign_history.refuses(leader, self.committed())
+        leader.node_id == member && self.parts.admission.foreign_history.refuses(leader, self.local_committed())
     }
 
     /// Whether this member is the leader although its log ends before `index`, an index that
