@@ -25,10 +25,11 @@ impl Size {
         Self { keys: 1_000_000, value_bytes: 256, rate: 500, snapshot_bytes: 6 << 20, times: 10 }
     }
 
-    /// A quick trial. Each member writes a snapshot about every six seconds.
+    /// A quick trial. Each member writes a snapshot about every 30 seconds.
     #[must_use]
     pub fn small() -> Self {
-        Self { keys: 20_000, value_bytes: 256, rate: 500, snapshot_bytes: 1 << 20, times: 3 }
+        // Unoptimised servers on a busy machine must keep up, and leave gaps between snapshots.
+        Self { keys: 20_000, value_bytes: 256, rate: 100, snapshot_bytes: 1 << 20, times: 3 }
     }
 
     /// Few keys and much log. Each member purges the default 64 MiB about every 16 seconds.
