@@ -2,6 +2,7 @@
 
 mod benchmarks;
 mod commands;
+mod hints;
 mod holding;
 mod imports;
 mod inputs;

@@ -31,8 +31,8 @@ pub fn next_step(error: &Error) -> &'static str {
         Error::Compacted { .. } | Error::TooSlow { .. } => {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
-        Error::InvalidArgument { message } if message.contains("access rules") => ROLES,
         Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows the valid values",
+        Error::Refused { reason, message, .. } if reason == "INVALID_ARGUMENT" && is_forbidden_watch(message) => ROLES,
         Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
             "write the node with a ZooKeeper client, or use a key outside zk/"
         }
@@ -42,6 +42,12 @@ pub fn next_step(error: &Error) -> &'static str {
         Error::Refused { reason, .. } => after_refusal(reason).unwrap_or(VERSIONS),
         _ => VERSIONS,
     }
+}
+
+/// Only the message tells this case from an invalid watch, because `WatchCanceled` is released, and
+/// can get no new reason or field.
+fn is_forbidden_watch(message: &str) -> bool {
+    message.contains("access rules") || message.contains(" may not read ")
 }
 
 /// Returns the hint for a refusal's reason, or `None` if the reason is unknown.
