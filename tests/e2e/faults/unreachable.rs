@@ -65,7 +65,8 @@ async fn the_status_says_why_a_member_is_not_reached() {
     cluster.node(id).kill().await.unwrap();
     let certs = cluster.directory().join("own-certs");
     spawn(&cluster, id, "secured", |settings| secure(settings, &certs));
-    reported(&cli, id, "with TLS alone").await;
+    // Released members and clients search for this whole text.
+    reported(&cli, id, "this port takes connections with TLS alone").await;
     cluster.node(id).kill().await.unwrap();
 
     spawn(&cluster, id, "own", |_| {});
