@@ -12,7 +12,8 @@ find_example() {
     RINGFENCED=${RINGFENCED:-$(realpath "${given:-$binaries}/ringfenced")}
     export RINGFENCED
     example=$given/examples/$2
-    if [[ -z $given || ! -x $example ]]; then
+    # In this tree's own build directory, the example may be older than its sources.
+    if [[ -z $given || $given -ef $binaries || ! -x $example ]]; then
         cargo build --locked --quiet --profile "$profile" -p "$1" --example "$2"
         example=$binaries/examples/$2
     fi

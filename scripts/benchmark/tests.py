@@ -2,6 +2,7 @@
 
 import os
 import random
+import subprocess
 import tempfile
 import threading
 import unittest
@@ -33,6 +34,15 @@ class Benchmark(unittest.TestCase):
         self.addCleanup(os.chdir, ROOT)
         os.chdir(directory.name)
         delay_program.cache_clear()
+
+    def test_a_measurement_rebuilds_only_this_trees_example(self) -> None:
+        script = """source "$0"; binaries=own profile=dev; cargo() { echo built; }
+                    RINGFENCE_BINARIES=$PWD/$1 find_example package load"""
+        for directory, wanted in ("own", "built\n"), ("given", ""):
+            Path(directory, "examples").mkdir(parents=True)
+            Path(directory, "examples/load").touch(0o755)
+            command = ["bash", "-ec", script, f"{ROOT}/scripts/benchmark/programs.sh", directory]
+            self.assertEqual(subprocess.check_output(command, text=True), wanted)
 
     def test_delays_are_never_shorter_than_stated(self) -> None:
         self.assertGreaterEqual(SETTINGS["zones"].measured_round_trip_ms(), 2)
