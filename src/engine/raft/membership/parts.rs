@@ -15,7 +15,7 @@ use crate::{
     leadership::eligibility::Eligibility,
     network::{forward::Forwarder, pool::Pool, transfers::Transfers},
     storage::disk::Disk,
-    types::TypeConfig,
+    types::{LogId, TypeConfig},
 };
 
 pub struct Parts {
@@ -37,13 +37,16 @@ impl Parts {
         Forwarder { pool: &self.pool, to, address, deadline: self.administrator.patience }
     }
 
+    pub fn local_committed(&self) -> Option<LogId> {
+        self.raft.data_metrics().borrow_watched().local_committed
+    }
+
     /// Gives raft a leader's request, unless it contradicts this member's committed entries.
     pub async fn append_entries(
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, Status> {
-        let committed = self.raft.data_metrics().borrow_watched().local_committed;
-        self.admission.foreign_history.check(&mut request, committed)?;
+        self.admission.foreign_history.check(&mut request, self.local_committed())?;
         self.raft.append_entries(request).await.map_err(|error| Status::unavailable(error.to_string()))
     }
 }

@@ -7,6 +7,8 @@
 //!
 //! - If a majority of the voters agree with each other and differ from this member, this member
 //!   quarantines itself: it neither serves clients nor votes, even after a restart.
+//! - The logs can show such a majority too. A leader quarantines itself if a majority refuses its
+//!   entries. A follower does so if a majority has committed a history that contradicts its own.
 //! - If there is no such majority but this member differs from the leader, this member refuses
 //!   linearizable reads. It keeps voting.
 //!
@@ -42,7 +44,7 @@ use crate::{
     network::{confirmations::Unconfirmed, forward::Forwarder},
     runtime::Runtime,
     storage::state_machine::checkpoints::Checkpoints,
-    types::{LeaderId, LogId},
+    types::LeaderId,
 };
 
 /// The pause between two comparisons. A comparison takes up to two rounds of requests, so a member
@@ -153,19 +155,15 @@ impl Comparison {
             stage: stage.into(),
             checkpoint,
             leads_without_it,
-            committed: self.local_committed().as_ref().map(codec::log_id_to),
+            committed: self.parts.local_committed().as_ref().map(codec::log_id_to),
             refuses_sender: self.refuses(sender.node),
         }
-    }
-
-    fn local_committed(&self) -> Option<LogId> {
-        self.parts.raft.data_metrics().borrow_watched().local_committed
     }
 
     /// Whether `member` leads, and its entries contradict this member's committed ones.
     fn refuses(&self, member: u64) -> bool {
         let leader = self.parts.raft.server_metrics().borrow_watched().vote.leader_id;
-        leader.node_id == member && self.parts.admission.foreign_history.refuses(leader, self.local_committed())
+        leader.node_id == member && self.parts.admission.foreign_history.refuses(leader, self.parts.local_committed())
     }
 
     /// Whether this member is the leader although its log ends before `index`, an index that

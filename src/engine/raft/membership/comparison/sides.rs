@@ -7,7 +7,7 @@ use ringfence_proto::peer as pb;
 
 use crate::{codec, types::LeaderId};
 
-/// What the other members' answers say about their logs.
+/// Sorts the other members by what they report about their logs.
 #[derive(Default)]
 pub struct Sides {
     /// The members that have committed an entry of the leader. The leader's own commit doesn't
