@@ -1,7 +1,11 @@
 //! Tests of the `simulation` program: seeds pass, don't depend on earlier seeds, saved schedules
 //! pass, and a build without madsim explains how to run the simulation.
 
-use std::process::{Command, Output};
+use std::{
+    net::Shutdown,
+    os::{fd::OwnedFd, unix::net::UnixStream},
+    process::{Command, Output},
+};
 
 fn simulation(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_simulation")).args(arguments).output().expect("the program runs")
@@ -23,6 +27,16 @@ fn a_schedule_is_printed_as_it_is_read() {
 fn everything_that_can_be_chosen_is_listed() {
     let list = out(&simulation(&["--list"]));
     assert!(["drift", "lost-disk", "vote-before-sync"].iter().all(|name| list.contains(name)), "{list}");
+}
+
+#[test]
+fn the_program_ends_quietly_when_nobody_reads_its_output() {
+    // A shutdown also holds while another test's child has a copy of the reading end.
+    let (_reader, writer) = UnixStream::pair().expect("two sockets");
+    writer.shutdown(Shutdown::Write).expect("a closed output");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulation"));
+    let ended = command.arg("--list").stdout(OwnedFd::from(writer)).output().expect("the program runs");
+    assert_eq!((ended.status.code(), &*String::from_utf8_lossy(&ended.stderr)), (Some(141), ""));
 }
 
 #[cfg(madsim)]
