@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use ringfence_client::{Client, Credentials};
+use ringfence_client::{Client, Credentials, ImportedNode, NodeAclEntry};
 use ringfence_etcd::proto::etcdserverpb::{SnapshotRequest, maintenance_client::MaintenanceClient};
 use ringfence_harness::{TestCluster, cli::Cli};
 use ringfence_proto::v1::ClusterAddLearnerRequest;
@@ -37,6 +37,15 @@ pub fn write_file(directory: &Path, name: &str, text: &str) -> String {
     let file = directory.join(name);
     fs::write(&file, text).unwrap();
     file.display().to_string()
+}
+
+pub fn open_acl() -> Vec<NodeAclEntry> {
+    vec![NodeAclEntry { permissions: 31, scheme: "world".to_owned(), id: "anyone".to_owned() }]
+}
+
+/// An empty ZooKeeper node that anyone may change.
+pub fn node(path: impl Into<String>) -> ImportedNode {
+    ImportedNode { path: path.into(), acl: open_acl(), ..ImportedNode::default() }
 }
 
 pub fn words(line: &str) -> Vec<&str> {

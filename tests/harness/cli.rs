@@ -121,7 +121,7 @@ impl Cli {
     pub async fn fails(&self, code: i32, arguments: &[&str]) -> Value {
         let output = self.run(&[&["--json"], arguments].concat()).await;
         assert_eq!(output.status.code(), Some(code), "{arguments:?}: {output:?}");
-        text(&output.stderr).lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or(Value::Null)
+        json_error(&output)
     }
 
     /// Starts a long-running command with `--json`, and returns its output as lines.
@@ -154,6 +154,12 @@ impl Cli {
 /// Takes a program's standard output, which must be a pipe.
 pub fn printed(child: &mut Child) -> Printed {
     BufReader::new(child.stdout.take().unwrap()).lines()
+}
+
+/// The error that a command with `--json` printed last, or null.
+#[must_use]
+pub fn json_error(output: &Output) -> Value {
+    text(&output.stderr).lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or(Value::Null)
 }
 
 /// The next line that a program prints. Panics if it prints none.

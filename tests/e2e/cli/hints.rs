@@ -5,15 +5,15 @@
 
 use std::process::Stdio;
 
-use ringfence_client::{ImportedNode, NodeAclEntry, SessionOptions};
+use ringfence_client::SessionOptions;
 use ringfence_harness::{
     TestCluster,
-    cli::{Cli, next, printed},
+    cli::{Cli, json_error, next, printed},
     wait::{PATIENCE, within},
 };
 use serde_json::Value;
 
-use crate::common::write_file;
+use crate::common::{node, write_file};
 
 #[track_caller]
 fn assert_hint(failure: &Value, words: &str, hint: &str) {
@@ -25,8 +25,6 @@ fn assert_hint(failure: &Value, words: &str, hint: &str) {
 async fn a_refused_write_to_zookeepers_tree_names_another_way() {
     let (cluster, client) = TestCluster::with_client(1).await;
     let session = client.open_session(SessionOptions::new().ttl(PATIENCE)).await.unwrap();
-    let open = NodeAclEntry { permissions: 31, scheme: "world".to_owned(), id: "anyone".to_owned() };
-    let node = |path: &str| ImportedNode { path: path.to_owned(), acl: vec![open.clone()], ..ImportedNode::default() };
     session.import_nodes(vec![node("/a"), node("/a/b")]).await.unwrap();
 
     let cli = Cli::of(&cluster);
@@ -50,9 +48,7 @@ async fn a_forbidden_watch_points_to_the_roles() {
     admin.text(&["login", "alice", "--password-file", password]).await;
     admin.text(&["kv", "put", "app/secret", "1"]).await;
     let ended = within("the end of the watch", watch.wait_with_output()).await.unwrap();
-    let reported = String::from_utf8_lossy(&ended.stderr);
-    let failure: Value = serde_json::from_str(reported.lines().last().unwrap()).unwrap();
-    assert_hint(&failure, "access rules", "ringfence whoami");
+    assert_hint(&json_error(&ended), "access rules", "ringfence whoami");
 
     assert_hint(&anonymous.fails(1, &["watch", "app/"]).await, " may not read ", "ringfence whoami");
     assert_hint(&anonymous.fails(1, &["kv", "get", "app/secret"]).await, "login you may not read ", "ringfence login");

@@ -12,6 +12,7 @@ use super::{
     access::{acl, create_with, set_acl},
     sessions::cluster,
 };
+use crate::common::open_acl;
 use crate::common::roles_on;
 
 /// The ACL id that ZooKeeper's `digest` scheme derives from the login `super:secret`.
@@ -97,8 +98,7 @@ async fn only_an_admin_sets_an_acl_from_outside() {
     let repair = |path, flags: &[&'static str]| [&["zookeeper", "set-acl", path, "world:anyone:r"], flags].concat();
     let reads = || ["/a", "/a/b", "/a/b/c", "/a-"].map(|path| get(path, false));
 
-    let open = vec![ringfence_client::NodeAclEntry { permissions: 31, scheme: "world".into(), id: "anyone".into() }];
-    assert_eq!(cluster.client().await.set_node_acl("/a", open, false).await.unwrap_err().kind(), "FORBIDDEN");
+    assert_eq!(cluster.client().await.set_node_acl("/a", open_acl(), false).await.unwrap_err().kind(), "FORBIDDEN");
     assert_eq!(admin.object(&repair("/a", &[])).await["nodes"], 1);
     assert_eq!(zk.codes(reads()).await, [0, code::NO_AUTH, code::NO_AUTH, code::NO_AUTH]);
     assert_eq!(admin.object(&repair("/a/", &["--recursive"])).await["nodes"], 3);

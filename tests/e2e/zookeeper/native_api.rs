@@ -1,13 +1,10 @@
 //! Imports and large deletions of ZooKeeper nodes through the native API. Importing from a real
 //! ZooKeeper is tested in zookeeper/moving_in.py.
 
-use ringfence_client::{Error, ImportedNode, NodeAclEntry, SessionOptions};
+use ringfence_client::{Error, ImportedNode, SessionOptions};
 use ringfence_harness::{TestCluster, cli::Cli, wait::PATIENCE};
 
-fn node(path: impl Into<String>) -> ImportedNode {
-    let open = NodeAclEntry { permissions: 31, scheme: "world".to_owned(), id: "anyone".to_owned() };
-    ImportedNode { path: path.into(), acl: vec![open], ..ImportedNode::default() }
-}
+use crate::common::node;
 
 #[tokio::test]
 async fn an_import_writes_differences_while_its_session_lives() {
