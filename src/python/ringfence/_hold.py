@@ -5,20 +5,21 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from ._base import BaseHold, errors_since
 from ._engine import process, uses_greenlets, wait
-from ._interruption import is_safe, on_ignored, without_collector
+from ._interruption import is_safe, on_ignored, on_raised, without_collector
 from ._native import Block, Interrupted
+from ._patience import CHECK_PAUSE, Patience, describe, warn_of_repetition
 from ._threads import blocked_signals, with_mask
 from .errors import LockLostError, SessionLostError
 
-# Seconds between two checks of a block that still runs after its loss.
-_INSIST_PAUSE = 0.05
+# Seconds between two attempts to find a thread at a safe place.
+_RETRY_PAUSE = 0.001
 # The blocks that can be interrupted now, each with its thread.
 _blocks: dict["Hold", int] = {}
 
@@ -37,13 +38,33 @@ def _repeat_interruptions() -> None:
             with_mask(partial(_thread.start_new_thread, hold._interrupt_when_safe, ()))
 
 
+def _count_interruption() -> None:
+    for hold, owner in _blocks.copy().items():
+        if owner == threading.get_ident() and hold._loss:
+            hold._interruptions += 1
+
+
+on_raised(Interrupted, _count_interruption)
+
+
+@without_collector()
+def _place(thread: int) -> str:
+    frames = []
+    frame = sys._current_frames().get(thread)
+    while frame:
+        frames.append(frame)
+        frame = frame.f_back
+    return describe(reversed(frames))
+
+
 class Hold(BaseHold, Block):
     """`Block` implements the `with` statement, and calls `_enter`, `_exit` and `_leave`."""
 
     _outer: Sequence["Hold"] = ()
     # `on_lost` gets the signal mask of the lock's taker, because child processes inherit it.
     _takers_mask: set[int] | None = None
-    _is_repeating = False
+    # How many have arrived in the block since its loss, also from other locks.
+    _interruptions = 0
 
     def _take(self) -> bool:
         taker = threading.current_thread()
@@ -80,34 +101,42 @@ class Hold(BaseHold, Block):
             return
         if not self._try_interrupt():
             process().retry(self._try_interrupt)
+        self._start_insisting()
+
+    def _start_insisting(self) -> None:
         if self in _blocks and self._pid == os.getpid() and not self._is_handing_over():
             with suppress(RuntimeError):  # No thread is left, or Python is shutting down.
                 with_mask(partial(_thread.start_new_thread, self._insist, ()))
 
     def _insist(self) -> None:
-        """Interrupts the block again whenever it has swallowed that, as a bare `except` does."""
-        while True:
-            time.sleep(_INSIST_PAUSE)
-            if (thread := _blocks.get(self)) is None or self._thread not in threading.enumerate():
-                return
-            if not self._is_unwinding(thread) and self._rearm():
-                self._is_repeating = True
-            if self._is_repeating:
-                self._interrupt_when_safe()
+        """Interrupts the block again if it has swallowed that, as a bare `except` does."""
+        patience = Patience()
+        while (thread := _blocks.get(self)) and self._thread in threading.enumerate():
+            is_due = partial(self._is_overdue, thread, patience)
+            if not is_due():
+                time.sleep(CHECK_PAUSE)
+                continue
+            place = _place(thread)
+            self._rearm()
+            if self._try_interrupt(is_due):
+                warn = partial(warn_of_repetition, self._loss, patience.back_off(), place)
+                process().run_aside(warn, None)
+            time.sleep(_RETRY_PAUSE)
 
     @without_collector()
-    def _is_unwinding(self, thread: int) -> bool:
+    def _is_overdue(self, thread: int, patience: Patience) -> bool:
         handled: Any = sys._current_exceptions().get(thread)
         error = handled[1] if isinstance(handled, tuple) else handled  # Python 3.11 has tuples.
-        return bool(errors_since(self._earlier_error, error))
+        errors = errors_since(self._earlier_error, error)
+        return patience.is_over(time.monotonic(), self._interruptions, errors)
 
     def _interrupt_when_safe(self) -> None:
         while not self._try_interrupt():
-            time.sleep(0.001)
+            time.sleep(_RETRY_PAUSE)
 
     @without_collector()
-    def _try_interrupt(self) -> bool:
-        """Returns False if the block's thread is at a place where that isn't safe."""
+    def _try_interrupt(self, is_due: Callable[[], bool] = lambda: True) -> bool:
+        """Returns False if that isn't safe at the thread's present place, or is no longer due."""
         on_ignored(Interrupted, _repeat_interruptions)
         thread = self._doom()
         if thread is None or (frame := sys._current_frames().get(thread)) is None:
@@ -115,9 +144,7 @@ class Hold(BaseHold, Block):
         code, offset, line = frame.f_code, frame.f_lasti, frame.f_lineno
         if self._is_handing_over() and thread in self._warned:
             return True
-        if self._is_repeating and self._is_unwinding(thread):
-            return True
-        if not is_safe(frame, offset, line):
+        if not is_safe(frame, offset, line) or not is_due():
             return False
         if sent := self._interrupt_at(sys._current_frames, code, offset):
             process().wake(thread)
@@ -135,6 +162,8 @@ class Hold(BaseHold, Block):
         if not self._interrupts or _shares_thread():
             return None
         _blocks[self] = thread
+        if self._loss:
+            self._start_insisting()
         return thread
 
     def _leave(self) -> None:

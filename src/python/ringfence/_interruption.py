@@ -72,6 +72,18 @@ def on_ignored(kind: type[BaseException], react: Callable[[], None]) -> None:
         sys.unraisablehook = hook
 
 
+def on_raised(kind: type[BaseException], react: Callable[[], None]) -> None:
+    """Calls `react` in the thread in which such an exception arrives.
+
+    A blocking call can delay it for any time. Python creates the instance only at its arrival.
+    """
+
+    def initialize(self: BaseException, *args: object) -> None:
+        react()
+
+    kind.__init__ = initialize  # type: ignore[method-assign]
+
+
 def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     """True if an exception may be raised at this instruction of a thread's innermost frame."""
     code, module = frame.f_code, str(frame.f_globals.get("__name__"))

@@ -69,6 +69,12 @@ def client(cluster, pool):
 
 
 @pytest.fixture
+def grace(monkeypatch):
+    """Sets the seconds after which the package first repeats a swallowed interruption."""
+    return lambda seconds: monkeypatch.setattr("ringfence._patience.GRACE", seconds)
+
+
+@pytest.fixture
 def name():
     return uuid.uuid4().hex
 

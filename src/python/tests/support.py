@@ -15,6 +15,9 @@ NODE_APPLICATION = Path(os.environ["PACKAGES_DIRECTORY"]) / "node/application"
 HAS_NODE = shutil.which("npm") is not None
 # Longer than any wait, so an expiry can't pass for a release.
 LONG_TTL = 10 * PATIENCE_S
+# Seconds. With the short grace, the package could repeat an interruption during a clean-up.
+SHORT_GRACE = 0.02
+CLEAN_UP = 0.2
 
 needs_node = pytest.mark.skipif(not HAS_NODE, reason="Node isn't installed")
 
@@ -30,6 +33,11 @@ def claims(client, name):
 
 def revoke(cluster, name, token):
     cluster.ask("lock", "release", name, "--force", "--token", str(token))
+
+
+def repetitions(caplog):
+    """The seconds that each warning of a repeated interruption names."""
+    return sorted(one.args[0] for one in caplog.records if "work still runs" in one.msg)
 
 
 def succeeds(program):

@@ -5,18 +5,21 @@ asyncio differs between versions, so run this with each PYTHON_VERSION after a c
 
 import asyncio
 import sys
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
+import anyio
 import pytest
 import uvloop
 
 from ringfence import aio
 from ringfence.testing import Server
-from support import LONG_TTL
+from support import CLEAN_UP, LONG_TTL, SHORT_GRACE, repetitions
 from testbed import PATIENCE_S
 
-# Seconds in which the package would repeat a cancellation several times.
-CLEAN_UP = 0.2
+
+@pytest.fixture(autouse=True)
+def short_grace(grace):
+    grace(SHORT_GRACE)
 
 
 @pytest.fixture(scope="module")
@@ -75,6 +78,16 @@ async def calls_under_wait_for():
             await asyncio.sleep(0)
 
 
+async def pauses_after_timeouts():
+    with suppress(asyncio.CancelledError):
+        await forever()
+    while True:
+        try:
+            await asyncio.wait_for(forever(), 0)
+        except TimeoutError:
+            await asyncio.sleep(CLEAN_UP)
+
+
 async def keeps_the_exception():
     try:
         await forever()
@@ -117,6 +130,20 @@ async def in_generator(job):
     await anext(generator(), None)
 
 
+async def in_anyio_group(job):
+    async with anyio.create_task_group():
+        await job
+
+
+async def in_stopped_child(job):
+    child = asyncio.create_task(job)
+    try:
+        await forever()
+    finally:
+        child.cancel()
+        await child
+
+
 PLACES = {
     "block": lambda job: job,
     "task": asyncio.create_task,
@@ -125,6 +152,8 @@ PLACES = {
     "group": in_group,
     "deep": in_group_with_gather,
     "generator": in_generator,
+    "anyio": in_anyio_group,
+    "child": in_stopped_child,
 }
 
 
@@ -134,6 +163,7 @@ PLACES = {
         *[(swallows, place, asyncio) for place in PLACES],
         (calls_under_wait_for, "block", asyncio),
         (calls_under_wait_for, "group", uvloop),
+        (pauses_after_timeouts, "block", asyncio),
         (keeps_the_exception, "block", asyncio),
     ],
 )
@@ -150,6 +180,90 @@ def test_work_that_swallows_a_cancellation_stops_and_cleans_up(campaign, job, pl
 
     task = campaign(lambda lose: PLACES[place](work(lose)), loop.new_event_loop)
     assert (task.result(), cleaned) == ("leads again", [True])
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_clean_ups_after_a_caught_cancellation_finish(campaign, grace, caplog, place):
+    grace(LONG_TTL)
+    cleaned = []
+
+    async def flush(what):
+        await asyncio.sleep(CLEAN_UP)
+        cleaned.append(what)
+
+    async def work(lose):
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(flush, "stack")
+            try:
+                lose()
+                await forever()
+            except asyncio.CancelledError:
+                pass
+            finally:
+                await flush("finally")
+
+    task = campaign(lambda lose: PLACES[place](work(lose)))
+    assert (task.result(), cleaned) == ("leads again", ["finally", "stack"])
+    assert not repetitions(caplog)
+
+
+@pytest.mark.parametrize("pause_in", ["block", "task", "gather", "wait_for", "group"])
+def test_repetitions_back_off_and_warn(campaign, caplog, name, pause_in):
+    async def stubborn(lose):
+        lose()
+        for _ in range(4):
+            with suppress(BaseException):
+                await PLACES[pause_in](forever())
+
+    assert campaign(stubborn).result() == "leads again"
+    assert repetitions(caplog)[:3] == [SHORT_GRACE, 2 * SHORT_GRACE, 4 * SHORT_GRACE]
+    assert name in caplog.messages[-1] and "in stubborn" in caplog.messages[-1]
+
+
+def quick_future():
+    future = asyncio.Future()
+    asyncio.get_running_loop().call_soon(lambda: future.done() or future.set_result(None))
+    return future
+
+
+async def pass_turns(turns):
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("turns", [None, 0, 1, 2])
+def test_one_repetition_ends_a_loop_of_quick_calls(campaign, grace, caplog, turns):
+    async def work(lose):
+        with suppress(asyncio.CancelledError):
+            lose()
+            await forever()
+        await pass_turns(2)
+        grace(LONG_TTL)  # Only the first repetition is still early.
+        while True:
+            call = quick_future() if turns is None else asyncio.create_task(pass_turns(turns))
+            await asyncio.wait_for(call, LONG_TTL)
+
+    assert (campaign(work).result(), repetitions(caplog)) == ("leads again", [SHORT_GRACE])
+
+
+def test_two_lost_locks_do_not_cut_the_clean_up_after_a_repetition(campaign, server, name, grace):
+    cleaned, losses = [], []
+
+    async def work(lose):
+        inner = server.aio_client().lock(name + "-inner", ttl=LONG_TTL, on_lost=losses.append)
+        async with inner:
+            lose()
+            server.lose(inner)
+            while len(losses) < 2:
+                with suppress(asyncio.CancelledError):
+                    await forever()
+            with suppress(asyncio.CancelledError):
+                await forever()
+            grace(LONG_TTL)
+            await asyncio.sleep(CLEAN_UP)
+            cleaned.append(True)
+
+    assert (campaign(work, on_lost=losses.append).result(), cleaned) == ("leads again", [True])
 
 
 def test_a_rollback_finishes_after_an_error_has_replaced_the_cancellation(campaign):

@@ -12,7 +12,7 @@ import pytest
 
 import ringfence
 from ringfence import LockLostError, aio
-from support import LONG_TTL, claims, revoke, succeeds, until
+from support import LONG_TTL, SHORT_GRACE, claims, revoke, succeeds, until
 
 
 @pytest.mark.parametrize("closed", ["client", "session"])
@@ -152,7 +152,10 @@ def test_an_interruption_that_python_ignores_is_repeated(cluster, client, name, 
     assert not went_on
 
 
-def test_a_swallowed_interruption_is_repeated_but_spares_the_clean_up(cluster, client, name, pool):
+def test_a_swallowed_interruption_is_repeated_but_spares_the_clean_up(
+    cluster, client, name, pool, grace
+):
+    grace(SHORT_GRACE)
     cleaned = []
     with pytest.raises(LockLostError), client.lock(name, ttl=LONG_TTL) as lock:
         try:

@@ -73,7 +73,7 @@ class Hold(BaseHold):
         if self._cancellation is None:
             self._cancellation = Cancellation(self._task, self._earlier_error)
         if not self._is_handing_over():
-            self._cancellation.insist()
+            self._cancellation.insist(str(self._loss))
 
     def _check_not_cancelled(self) -> None:
         """Raises a cancellation that the block has swallowed."""

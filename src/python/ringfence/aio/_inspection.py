@@ -5,8 +5,9 @@ Python has no public way to ask either, so `test_cancellation.py` checks this on
 
 import asyncio
 import gc
+import sys
 from collections.abc import Iterator
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 _AWAITS = {CoroutineType: "cr_await", AsyncGeneratorType: "ag_await", GeneratorType: "gi_yieldfrom"}
@@ -17,6 +18,12 @@ _ADAPTERS = {
     "async_generator_athrow",
     "coroutine_wrapper",
 }
+_GROUP_EXIT = "asyncio.taskgroups.__aexit__"
+_WAIT_FOR = "asyncio.tasks.wait_for"
+
+
+def _function(frame: FrameType) -> str:
+    return f"{frame.f_globals.get('__name__')}.{frame.f_code.co_name}"
 
 
 def _calls(task: asyncio.Task[Any]) -> Iterator[Any]:
@@ -37,15 +44,27 @@ def handled_errors(task: asyncio.Task[Any]) -> list[BaseException]:
     return [one for one in last if issubclass(type(one), BaseException)]
 
 
-def may_hide_cancellation(task: asyncio.Task[Any]) -> bool:
-    """True if a variable, compiled code or SQLAlchemy's greenlet may raise a cancellation later."""
-    for call in _calls(task):
-        if type(call) not in _AWAITS:
-            return True
-        for kind in map(type, gc.get_referents(call)):
-            if issubclass(kind, asyncio.CancelledError) or hasattr(kind, "gr_frame"):
-                return True
-    return False
+def frames(task: asyncio.Task[Any]) -> list[FrameType]:
+    """The frames of the task's coroutines, from the outermost."""
+    return [frame for call in _calls(task) if (frame := getattr(call, "cr_frame", None))]
+
+
+def call_under_wait_for(task: asyncio.Task[Any]) -> asyncio.Future[Any] | None:
+    """The call that the task awaits through Python 3.11's `wait_for`.
+
+    If that call ends before the task wakes up, `wait_for` swallows the task's cancellation.
+    """
+    calls = [one.f_locals["fut"] for one in frames(task) if _function(one) == _WAIT_FOR]
+    is_affected = sys.version_info < (3, 12)
+    return calls[0] if is_affected and calls and asyncio.isfuture(calls[0]) else None
+
+
+def has_escaped_cancellation(call: asyncio.Future[Any]) -> bool:
+    """True if the call has ended, and no cancellation has reached it."""
+    if isinstance(call, asyncio.Task) and call.cancelling():
+        return False
+    # The future of `gather` never counts as cancelled.
+    return call.done() and not (call.cancelled() or getattr(call, "_cancel_requested", False))
 
 
 def has_pending_cancellation(task: Any) -> bool:
@@ -55,13 +74,11 @@ def has_pending_cancellation(task: Any) -> bool:
 def awaited_tasks(task: Any) -> list[asyncio.Task[Any]]:
     """The unfinished tasks to which asyncio passes on this task's cancellation."""
     futures = [task._fut_waiter]
-    for call in _calls(task):
-        frame = getattr(call, "cr_frame", None)
-        match frame and (frame.f_globals.get("__name__"), frame.f_code.co_name):
-            case ("asyncio.taskgroups", "__aexit__"):
-                futures += call.cr_frame.f_locals["self"]._tasks
-            case ("asyncio.tasks", "wait_for"):
-                futures.append(call.cr_frame.f_locals["fut"])
+    for frame in frames(task):
+        if _function(frame) == _GROUP_EXIT:
+            futures += frame.f_locals["self"]._tasks
+        elif _function(frame) == _WAIT_FOR:
+            futures.append(frame.f_locals["fut"])
     for future in futures:
         futures += getattr(future, "_children", ())  # Those of `gather`.
     return [one for one in futures if isinstance(one, asyncio.Task) and not one.done()]
