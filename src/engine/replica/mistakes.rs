@@ -13,8 +13,7 @@ impl Replica {
         (applied.index, applied.revision) = (index, revision);
         drop(applied);
         self.index.store(index, Ordering::Release);
-        self.indexes.reached(index);
-        self.revisions.reached(revision);
+        self.wake_waiters(index, revision);
     }
 
     /// For `UncommittedEvent`. Observers recognise the call by index 0, which no real entry with

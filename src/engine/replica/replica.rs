@@ -4,7 +4,8 @@
 //!
 //! - The applied index only grows, except when [`Replica::install`] replaces the whole state.
 //! - Observers see every entry once, in order, with the state already updated.
-//! - A task that waits for an entry wakes only after the observers were called for that entry.
+//! - A task that waits for an entry wakes only after the observers were called for that entry. A
+//!   plain read on another thread can see the entry sooner; [`Replica::between_entries`] can't.
 
 #[cfg(madsim)]
 #[path = "mistakes.rs"]
@@ -55,6 +56,9 @@ pub struct Replica {
     rules: AtomicU64,
     /// Held while an entry is applied, so that observers are called one at a time and in order.
     observers: RwLock<Vec<Arc<dyn Observer>>>,
+    /// The index and the revision that all observers have seen.
+    observed_index: AtomicU64,
+    observed_revision: AtomicU64,
     indexes: Waits,
     revisions: Waits,
 }
@@ -108,8 +112,7 @@ impl Replica {
                 observer.decided(leader, index, entry, &outcome);
             }
         }
-        self.indexes.reached(index);
-        self.revisions.reached(revision);
+        self.wake_waiters(index, revision);
         outcome
     }
 
@@ -129,11 +132,17 @@ impl Replica {
         for observer in observers.iter() {
             observer.installed(index, &state);
         }
-        self.indexes.reached(index);
-        self.revisions.reached(revision);
+        self.wake_waiters(index, revision);
         // Freeing a large state takes long, so no reader may wait for it.
         drop(observers);
         drop(former);
+    }
+
+    fn wake_waiters(&self, index: u64, revision: Revision) {
+        self.observed_index.store(index, Ordering::Release);
+        self.observed_revision.store(revision, Ordering::Release);
+        self.indexes.reached(index);
+        self.revisions.reached(revision);
     }
 
     /// Copies the instance id and the rules' revision into the atomics that requests read without
@@ -219,12 +228,12 @@ impl Replica {
     /// Waits until the entry at this index is applied. Cancel safe. There is no timeout, so the
     /// caller must add one.
     pub async fn wait_applied(&self, index: u64) {
-        self.indexes.wait(index, || self.applied()).await;
+        self.indexes.wait(index, || self.observed_index.load(Ordering::Acquire)).await;
     }
 
     /// Waits until this revision is applied. Cancel safe. There is no timeout, so the caller must
     /// add one.
     pub async fn wait_revision(&self, revision: Revision) {
-        self.revisions.wait(revision, || self.revision()).await;
+        self.revisions.wait(revision, || self.observed_revision.load(Ordering::Acquire)).await;
     }
 }

@@ -226,6 +226,12 @@ impl Service {
         Ok(self.member().reader.own_writes_published().await?)
     }
 
+    /// Waits until the watches have all that a read on this member may have shown. That takes at
+    /// most the rest of one entry.
+    pub fn finish_publishing(&self) {
+        self.member().replica.between_entries(|_, _| ());
+    }
+
     /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));
@@ -248,7 +254,7 @@ impl Service {
     /// have those of its compacted revision.
     pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {
         // The hub learns of a compaction slightly later than watches can see it.
-        self.member().replica.between_entries(|_, _| ());
+        self.finish_publishing();
         let deletions = if wanted.no_delete { None } else { Some(self.member().hub.deletions(compacted)?) };
         let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
         let range = Range { revision: compacted, filter, ..Range::new(Select::Span(wanted.span.clone())) };

@@ -56,11 +56,6 @@ impl Acknowledged {
         is_known.then(|| self.revision().max(self.token.load(Ordering::Acquire)))
     }
 
-    /// Whether this member has ever relayed the leader's reply to a write.
-    pub fn is_used(&self) -> bool {
-        self.revision() > 0 || self.unplaced.load(Ordering::Acquire) > 0
-    }
-
     /// The highest revision in any relayed reply.
     pub fn revision(&self) -> Revision {
         self.revision.load(Ordering::Acquire)

@@ -12,6 +12,8 @@ mod long;
 #[cfg(madsim)]
 mod mistakes;
 #[cfg(test)]
+mod race_tests;
+#[cfg(test)]
 mod tests;
 
 use std::{sync::Arc, time::Duration};
@@ -145,17 +147,15 @@ impl Reader {
         if stopping.is_stopping() { Err(ReadError::Stopping) } else { Ok(()) }
     }
 
-    /// Waits for [`Reader::own_writes`], and then until the hub has published those writes. Watches
-    /// need this, because the hub learns of an entry slightly later than readers can see it.
+    /// Waits for [`Reader::own_writes`], and then until the hub has published all that a read may
+    /// have shown. The hub learns of an entry slightly later than readers on other threads see it.
     pub async fn own_writes_published(&self) -> Result<(), ReadError> {
         self.own_writes().await?;
-        if self.inner.acknowledged.is_used() {
-            self.inner.replica.between_entries(|_, _| ());
-        }
+        self.inner.replica.between_entries(|_, _| ());
         Ok(())
     }
 
-    /// Returns the newest revision that this member has applied or acknowledged. It waits for
+    /// Returns the newest revision that this member has published or acknowledged. It waits for
     /// [`Reader::own_writes`] only after a write whose reply names no revision, such as a release.
     pub async fn own_revision(&self) -> Result<Revision, ReadError> {
         let Inner { acknowledged, replica, .. } = &*self.inner;
@@ -164,7 +164,7 @@ impl Reader {
             Some(revision) => revision,
             None => self.own_writes().await.map(|()| named)?,
         };
-        Ok(newest.max(replica.revision()))
+        Ok(newest.max(replica.between_entries(|_, revision| revision)))
     }
 
     /// Waits up to [`PATIENCE`] until this node has applied this revision, and then for

@@ -212,7 +212,12 @@ fn catch_up(service: Service, requests: &[Received]) -> impl Future<Output = Cau
         if needs_leader {
             service.fresh(Freshness::Linearizable).await?;
         }
-        if creates { service.await_own_writes().await } else { Ok(()) }
+        if creates {
+            return service.await_own_writes().await;
+        }
+        // A progress report must not trail an earlier read.
+        service.finish_publishing();
+        Ok(())
     }
 }
 
