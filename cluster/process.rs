@@ -1,13 +1,13 @@
 //! Identifies a process even after its id is reused.
 //!
 //! The system reuses process ids, so this module identifies a process by three values: its id, its
-//! start time since boot, and the id of that boot. To send a signal, this module opens a pidfd and
-//! then checks the process's identity, so a stale pid file can't cause a signal to the wrong
-//! process. The module needs Linux (`/proc`, `pidfd_open`).
+//! start time, and the id of the machine's boot. It checks them before each signal, so a stale
+//! pid file can't cause a signal to the wrong process.
 
 use std::{fmt, fs, io, path::Path, str::FromStr, time::Duration};
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use ringfence_machine::processes::{State, Table};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::error::ClusterError;
 
@@ -18,7 +18,6 @@ const POLL: Duration = Duration::from_millis(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     pid: i32,
-    /// Clock ticks from boot to the start of the process.
     started: u64,
     boot: String,
 }
@@ -38,7 +37,7 @@ impl Process {
     /// The process that has this id now; `None` if there is none.
     pub fn of(pid: u32) -> Option<Self> {
         let pid = i32::try_from(pid).ok()?;
-        let (_, started) = stat(pid)?;
+        let started = Table::OWN.find(pid)?.started;
         Some(Self { pid, started, boot: boot() })
     }
 
@@ -47,13 +46,13 @@ impl Process {
         self.pid
     }
 
-    /// Reads the process's state from `/proc`.
+    /// Asks the system for the process's state.
     pub fn condition(&self) -> Condition {
-        match stat(self.pid) {
-            Some((_, started)) if started != self.started || boot() != self.boot => Condition::Gone,
-            Some(('Z' | 'X', _)) | None => Condition::Gone,
-            Some(('T' | 't', _)) => Condition::Paused,
-            Some(_) => Condition::Running,
+        let same = Table::OWN.find(self.pid).filter(|found| found.started == self.started && boot() == self.boot);
+        match same.map(|found| found.state) {
+            Some(State::Running) => Condition::Running,
+            Some(State::Stopped) => Condition::Paused,
+            Some(State::Zombie) | None => Condition::Gone,
         }
     }
 
@@ -65,17 +64,20 @@ impl Process {
         let Some(pid) = Pid::from_raw(self.pid) else {
             return Ok(false);
         };
-        let handle = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(handle) => handle,
-            Err(rustix::io::Errno::SRCH) => return Ok(false),
-            Err(error) => return Err(error.into()),
-        };
-        // A pidfd always refers to the same process. Once the check below confirms that this is the
-        // right process, the signal can't reach another one, even if the pid is reused.
+        // A pidfd always refers to the same process, even if the pid is reused after the check.
+        // Old kernels and some sandboxes have none.
+        #[cfg(target_os = "linux")]
+        if let Ok(handle) = rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()) {
+            return self.unless_gone(|| rustix::process::pidfd_send_signal(&handle, signal));
+        }
+        self.unless_gone(|| kill_process(pid, signal))
+    }
+
+    fn unless_gone(&self, send: impl FnOnce() -> rustix::io::Result<()>) -> io::Result<bool> {
         if self.condition() == Condition::Gone {
             return Ok(false);
         }
-        match pidfd_send_signal(&handle, signal) {
+        match send() {
             Ok(()) => Ok(true),
             Err(rustix::io::Errno::SRCH) => Ok(false),
             Err(error) => Err(error.into()),
@@ -125,19 +127,8 @@ impl FromStr for Process {
     }
 }
 
-/// Reads a process's state letter and start time from `/proc`.
-fn stat(pid: i32) -> Option<(char, u64)> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The second field is the program's name in parentheses. The name itself may contain spaces and
-    // parentheses, so split at the last `)`.
-    let (_, rest) = text.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace();
-    let state = fields.next()?.chars().next()?;
-    let started = fields.nth(18)?.parse().ok()?;
-    Some((state, started))
-}
-
-/// The id of the machine's current boot, or "unknown" if the kernel has none.
+/// The id of the machine's current boot, or "unknown" if the kernel has none. macOS needs none,
+/// because its start times are dates.
 fn boot() -> String {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     match id.trim() {

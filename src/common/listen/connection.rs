@@ -116,8 +116,13 @@ impl Connection {
 
     /// Makes the writes follow the client's reads closely, so that they show its progress.
     pub(crate) fn bound_unsent(&self) {
-        if let Err(error) = socket2::SockRef::from(self.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX) {
-            tracing::debug!(%error, "TCP_NOTSENT_LOWAT can't be set");
+        #[cfg(target_os = "linux")]
+        let bounded = socket2::SockRef::from(self.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+        // This also bounds the bytes in flight, which only slows a distant client.
+        #[cfg(not(target_os = "linux"))]
+        let bounded = ringfence_link::bound_unread(self.tcp(), 4 * UNSENT_BYTES_MAX as usize);
+        if let Err(error) = bounded {
+            tracing::debug!(%error, "the socket's unsent bytes can't be bounded");
         }
     }
 
@@ -288,7 +293,10 @@ mod tests {
         let mut locks = vec![connection.line.hold_lock(), connection.line.hold_lock()];
         for expected in [SHORT_SILENCE_MAX, SHORT_SILENCE_MAX, SILENCE_MAX] {
             connection.flush().await.unwrap();
-            assert_eq!(socket2::SockRef::from(connection.tcp()).tcp_user_timeout().unwrap(), Some(expected));
+            let socket = socket2::SockRef::from(connection.tcp());
+            assert_eq!(socket.tcp_keepalive_time().unwrap().as_secs(), expected.as_secs().div_ceil(2));
+            #[cfg(target_os = "linux")]
+            assert_eq!(socket.tcp_user_timeout().unwrap(), Some(expected));
             locks.pop();
         }
     }

@@ -49,10 +49,9 @@ impl Signals {
     /// other signals are caught even if the parent ignored them. Shells without job control start
     /// background jobs with SIGINT ignored, but SIGINT must still be able to stop a lock's holder.
     pub fn new() -> Result<Self, Failure> {
-        let ignored = ignored();
         let mut streams = Vec::with_capacity(CAUGHT.len());
         for signal in CAUGHT {
-            if signal == Signal::SIGHUP && ignored & (1 << (signal as u32 - 1)) != 0 {
+            if signal == Signal::SIGHUP && ringfence_machine::signals::is_ignored(signal as i32) {
                 continue;
             }
             let stream =
@@ -148,12 +147,4 @@ pub async fn end_first_process() -> u8 {
 /// The exit code for a process that this signal terminated: 128 plus its number.
 pub fn exit_code(signal: i32) -> u8 {
     u8::try_from(signal).ok().and_then(|signal| exit::SIGNALLED.checked_add(signal)).unwrap_or(u8::MAX)
-}
-
-/// Returns the signals that were ignored when this program started, as a bit mask. It is 0 if
-/// `/proc` isn't available.
-fn ignored() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }

@@ -4,7 +4,6 @@ pub(crate) mod budget;
 #[cfg(test)]
 mod budget_tests;
 pub mod history_files;
-pub(crate) mod memory;
 pub(crate) mod pace;
 pub mod state_bound;
 

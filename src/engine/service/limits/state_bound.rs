@@ -10,10 +10,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use ringfence_consensus::Membership;
+use ringfence_machine::memory;
 use ringfence_replica::Stopping;
 use tokio::time::sleep;
-
-use super::memory;
 
 /// The interval between two looks at the table of peers.
 const READ_EVERY: Duration = Duration::from_secs(1);

@@ -12,6 +12,7 @@ use ringfence_core::{
     Refusal, Span,
     query::{IsSpilled, LargerThan, Range, Select},
 };
+use ringfence_machine::{memory, threads};
 use ringfence_replica::{Replica, blocking, tunable};
 use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
@@ -19,7 +20,6 @@ use super::errors::ReadError;
 use crate::limits::{
     READS_WAITING_MAX, RETRY_AFTER_MS,
     budget::{Budget, Recipient, Share},
-    memory,
 };
 
 /// A read that visits more keys than this counts as long. Visiting this many takes about a tenth of
@@ -41,6 +41,15 @@ const LISTS_BY_PAGES_MAX: usize = 32;
 /// On a small machine, the budget for answers above `PAGE_BYTES` is the machine's memory divided by
 /// this number.
 const LISTS_PART_OF_MEMORY: u64 = 8;
+/// A member runs one long read at a time for each this much memory. No budget can count an answer
+/// before the read has found its size.
+const MEMORY_BYTES_EACH: u64 = 1 << 30;
+
+/// Returns how many long reads may run at once.
+fn running_max(threads: usize, memory: Option<u64>) -> usize {
+    let bearable = memory.and_then(|bytes| usize::try_from(bytes / MEMORY_BYTES_EACH).ok());
+    bearable.map_or(threads, |reads| reads.clamp(1, threads))
+}
 
 /// The budgets of long reads. Clones share them.
 #[derive(Clone)]
@@ -85,13 +94,12 @@ impl AnswerPermit {
 }
 
 impl Default for LongReads {
-    /// Lets long reads use at most half of the CPUs.
     fn default() -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let memory = memory::limit().and_then(|bytes| usize::try_from(bytes / LISTS_PART_OF_MEMORY).ok());
+        let limit = memory::limit();
+        let memory = limit.and_then(|bytes| usize::try_from(bytes / LISTS_PART_OF_MEMORY).ok());
         let lists = memory.map_or(LISTS_BYTES_MAX, |part| part.clamp(PAGES_BYTES_MAX, LISTS_BYTES_MAX));
         Self {
-            running: Arc::new(Semaphore::new((processors / 2).max(1))),
+            running: Arc::new(Semaphore::new(running_max(threads::half(), limit))),
             waiting: Arc::new(Semaphore::new(READS_WAITING_MAX)),
             listing: Arc::default(),
             pages: Budget::new(PAGES_BYTES_MAX),
@@ -189,6 +197,13 @@ mod tests {
     use futures::{FutureExt, future::join_all};
 
     use super::*;
+
+    #[test]
+    fn more_threads_run_no_more_long_reads_than_the_memory_bears() {
+        assert_eq!([1, 4, 32].map(|threads| running_max(threads, Some(512 << 20))), [1, 1, 1]);
+        assert_eq!([1, 4, 32].map(|threads| running_max(threads, Some(8 << 30))), [1, 4, 8]);
+        assert_eq!(running_max(4, None), 4);
+    }
 
     #[tokio::test]
     async fn long_reads_wait_for_their_turn() {

@@ -45,9 +45,14 @@ impl Moment {
     }
 }
 
-#[cfg(all(target_os = "linux", not(madsim)))]
+#[cfg(all(unix, not(madsim)))]
 fn since_boot() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    #[cfg(target_os = "linux")]
+    let clock = rustix::time::ClockId::Boottime;
+    // On macOS this clock runs during sleep, unlike `CLOCK_UPTIME_RAW`, which `Instant` reads.
+    #[cfg(not(target_os = "linux"))]
+    let clock = rustix::time::ClockId::Monotonic;
+    let time = rustix::time::clock_gettime(clock);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
     let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or_default();
     Duration::new(seconds, nanoseconds)
@@ -59,9 +64,9 @@ fn since_boot() -> Duration {
     Duration::from_nanos(ringfence_probes::hooks::local_ns())
 }
 
-#[cfg(all(not(target_os = "linux"), not(madsim)))]
+#[cfg(all(not(unix), not(madsim)))]
 fn since_boot() -> Duration {
-    // This clock never advances, so the monotonic clock alone decides when a lease ends.
+    // On Windows, `Instant` reads the performance counter, which itself counts sleep.
     Duration::ZERO
 }
 

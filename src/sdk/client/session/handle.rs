@@ -312,7 +312,7 @@ impl Drop for Inner {
     }
 }
 
-/// Describes this program by its name, its process id and, on Linux, its host.
+/// Describes this program by its name, its process id and its host.
 #[cfg(not(madsim))]
 fn default_owner() -> String {
     let program = std::env::args_os().next().unwrap_or_default();
@@ -320,8 +320,8 @@ fn default_owner() -> String {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let name: String = name.chars().take(40).collect();
     static HOST: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let host: String = host.chars().filter(char::is_ascii_graphic).take(64).collect();
+        let host = hostname::get().unwrap_or_default();
+        let host: String = host.to_string_lossy().chars().filter(char::is_ascii_graphic).take(64).collect();
         if host.is_empty() { host } else { format!(" on {host}") }
     });
     format!("{name} (process {}){}", std::process::id(), *HOST)

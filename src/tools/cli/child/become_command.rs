@@ -92,6 +92,7 @@ fn die_with(parent: u32) -> Result<(), Failure> {
     Ok(())
 }
 
+/// On other systems, the parent starts a [watchdog](super::watchdog).
 #[cfg(not(target_os = "linux"))]
 fn die_with(_parent: u32) -> Result<(), Failure> {
     Ok(())

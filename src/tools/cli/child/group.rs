@@ -10,6 +10,7 @@ use tokio::process::Child;
 
 use super::descendants::Descendants;
 use super::orphans;
+use super::watchdog::Watchdog;
 use crate::signals;
 
 /// Interval for polling whether all processes have ended. Polling is needed because the system
@@ -25,6 +26,7 @@ pub struct Group {
     pub id: Pid,
     descendants: Descendants,
     was_asked_to_end: bool,
+    _watchdog: Option<Watchdog>,
 }
 
 impl Drop for Group {
@@ -35,10 +37,13 @@ impl Drop for Group {
 
 impl Group {
     /// Starts tracking a command that was just spawned with this [mark](super::descendants::MARK)
-    /// in its environment.
-    pub fn new(id: Pid, mark: String) -> Self {
+    /// in its environment. Kills the command if it needs a watchdog, and none can be started.
+    pub fn new(id: Pid, mark: String) -> std::io::Result<Self> {
+        let watchdog = (!cfg!(target_os = "linux")).then(|| Watchdog::start(id)).transpose().inspect_err(|_| {
+            let _ = killpg(id, Signal::SIGKILL);
+        })?;
         orphans::leave_to_its_parent(id);
-        Self { id, descendants: Descendants::new(id, mark), was_asked_to_end: false }
+        Ok(Self { id, descendants: Descendants::new(id, mark), was_asked_to_end: false, _watchdog: watchdog })
     }
 
     /// Whether a forwarded signal has asked the command to end.

@@ -7,3 +7,4 @@ pub mod group;
 pub mod orphans;
 pub mod run;
 pub mod terminal;
+mod watchdog;

@@ -3,9 +3,10 @@
 //! This program is the subreaper for the child command that it runs, so it inherits that command's
 //! orphans. If this program is PID 1 of a container, it inherits all orphans in the container.
 
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
+use rustix::io::Errno;
+use rustix::process::{WaitId, WaitIdOptions};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The child processes whose exit status the `run` module waits for.
@@ -32,8 +33,20 @@ pub fn forget(command: Pid) {
     COMMANDS.lock().retain(|known| *known != command);
 }
 
+/// Whether this program surely has no descendants. A subreaper with any descendant has a child.
+pub fn has_no_descendants() -> bool {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    cfg!(target_os = "linux") && matches!(rustix::process::waitid(WaitId::All, peek), Err(Errno::CHILD))
+}
+
+/// Does nothing, because other systems give all orphans to their first process.
+#[cfg(not(target_os = "linux"))]
+pub fn collect() {}
+
 /// Reaps the orphans that have exited.
+#[cfg(target_os = "linux")]
 pub fn collect() {
+    use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
     let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
         // Leave an exited command for `run` to reap. Until then, `waitid` keeps returning that

@@ -153,7 +153,7 @@ fn spawn(args: &RunArgs, environment: &[(&str, String)], input: Stdio) -> Result
         .map_err(failed)?;
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
     match pid {
-        Some(pid) => Ok((child, Group::new(pid, mark))),
+        Some(pid) => Ok((child, Group::new(pid, mark).map_err(failed)?)),
         None => Err(Failure::new(exit::INTERNAL, "INTERNAL", "a started command has no process id")),
     }
 }

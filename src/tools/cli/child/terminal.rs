@@ -8,8 +8,8 @@
 use std::fs::File;
 
 use nix::sys::signal::{SigSet, Signal, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 
 /// This program's controlling terminal.
 pub struct Terminal {
@@ -78,8 +78,7 @@ impl Terminal {
     /// isn't renewed meanwhile, so the lock is lost after the TTL. The caller must check for a lost
     /// lock before resuming the command.
     pub fn follow_stop(&mut self, command: Pid) -> Stop {
-        let stopped = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
-        let Ok(WaitStatus::Stopped(_, signal)) = stopped else {
+        let Some(signal) = stopping_signal(command) else {
             return Stop::None;
         };
         if self.lent {
@@ -95,4 +94,11 @@ impl Terminal {
         }
         Stop::None
     }
+}
+
+/// Returns the signal that has suspended this child since the last call, if any.
+fn stopping_signal(child: Pid) -> Option<Signal> {
+    let child = WaitId::Pid(rustix::process::Pid::from_raw(child.as_raw())?);
+    let status = waitid(child, WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok()??;
+    Signal::try_from(status.stopping_signal()?).ok()
 }

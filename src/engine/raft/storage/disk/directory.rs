@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf, absolute},
 };
 
-use rustix::fs::OFlags;
+use rustix::{fs::OFlags, io::Errno};
 
 use crate::storage::backends::rules::{Rule, kept};
 
@@ -67,11 +67,15 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
             // system instead. That may take long, so do it only if the log doesn't exist yet.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 if !path.join("log").exists() {
+                    #[cfg(target_os = "linux")]
                     rustix::fs::syncfs(File::open(path)?)?;
+                    #[cfg(not(target_os = "linux"))]
+                    rustix::fs::sync();
                 }
             }
             // The file system is read-only, or doesn't support syncing.
             Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) => {}
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::NOTSUP) => {}
             done => done?,
         }
     }

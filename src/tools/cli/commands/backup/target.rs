@@ -64,7 +64,7 @@ impl Target {
 fn descriptor(path: &Path) -> Option<&str> {
     let number =
         path.file_name().and_then(OsStr::to_str).filter(|name| name.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let own = fs::canonicalize("/proc/self/fd").ok()?;
+    let own = fs::canonicalize("/proc/self/fd").or_else(|_| fs::canonicalize("/dev/fd")).ok()?;
     (fs::canonicalize(path.parent()?).ok()? == own).then_some(number)
 }
 

@@ -11,7 +11,15 @@ pub fn limit() -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let [machine, groups, mounts] = ["/proc/meminfo", "/proc/self/cgroup", "/proc/self/mountinfo"]
         .map(|path| read(Path::new(path)).unwrap_or_default());
-    [physical(&machine), of_groups(&groups, &mounts, read)].into_iter().flatten().min()
+    [physical(&machine).or_else(of_pages), of_groups(&groups, &mounts, read)].into_iter().flatten().min()
+}
+
+/// Asks libc. `/proc` comes first, because some containers report their limit only there.
+#[allow(unsafe_code, reason = "`nix` offers this value only on Linux")]
+fn of_pages() -> Option<u64> {
+    // SAFETY: `sysconf` takes any number, and touches none of our memory.
+    let value = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    value(libc::_SC_PHYS_PAGES)?.checked_mul(value(libc::_SC_PAGESIZE)?)
 }
 
 fn physical(meminfo: &str) -> Option<u64> {
@@ -65,6 +73,11 @@ mod tests {
         of_groups(groups, mounts, |path| {
             files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| (*text).to_owned())
         })
+    }
+
+    #[test]
+    fn the_memory_is_known_without_proc() {
+        assert!(of_pages().unwrap() >= limit().unwrap() / 2);
     }
 
     #[test]

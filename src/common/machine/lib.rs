@@ -1,0 +1,8 @@
+//! What the programs ask of their machine, on Linux and on macOS.
+//!
+//! Where macOS needs another way, that way also works on Linux, so that tests can run it there.
+
+pub mod memory;
+pub mod processes;
+pub mod signals;
+pub mod threads;

@@ -1,0 +1,128 @@
+//! Reads the system's table of processes.
+
+use std::{
+    fs,
+    path::Path,
+    process::{self, Command},
+};
+
+/// A row of the table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub id: i32,
+    pub parent: i32,
+    pub group: i32,
+    /// The start time, in units that depend on the [`Table`]. It tells this process from a later
+    /// one with the same id.
+    pub started: u64,
+    pub state: State,
+}
+
+/// The state of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The process runs, or waits for something.
+    Running,
+    /// A signal or a debugger has stopped the process.
+    Stopped,
+    /// The process has exited, and its parent hasn't reaped it yet.
+    Zombie,
+}
+
+/// A way to read the table.
+#[derive(Clone, Copy, Debug)]
+pub enum Table {
+    /// Linux's `/proc`.
+    Proc,
+    /// The program `ps`, which takes some milliseconds for each call.
+    Ps,
+}
+
+impl Table {
+    /// The best way on this system.
+    pub const OWN: Self = if cfg!(target_os = "linux") { Self::Proc } else { Self::Ps };
+
+    /// Returns the process that has this id now.
+    pub fn find(self, id: i32) -> Option<Process> {
+        match self {
+            Self::Proc => parse_stat(id, &String::from_utf8_lossy(&fs::read(format!("/proc/{id}/stat")).ok()?)),
+            Self::Ps => ps(&["-p", &id.to_string()]).pop(),
+        }
+    }
+
+    /// Returns all processes, or none if the table can't be read.
+    pub fn all(self) -> Vec<Process> {
+        match self {
+            Self::Proc if is_proc_ours() => {
+                let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+                entries.filter_map(|entry| self.find(entry.file_name().to_str()?.parse().ok()?)).collect()
+            }
+            Self::Proc => Vec::new(),
+            Self::Ps => ps(&["-A"]),
+        }
+    }
+}
+
+/// If this PID namespace doesn't have its own `/proc`, the ids there refer to other processes.
+fn is_proc_ours() -> bool {
+    fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&process::id().to_string()))
+}
+
+fn parse_stat(id: i32, stat: &str) -> Option<Process> {
+    // The program's name stands in parentheses, and may itself contain spaces and parentheses.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+    Some(Process {
+        id,
+        state: parse_state(fields.next()?),
+        parent: fields.next()?.parse().ok()?,
+        group: fields.next()?.parse().ok()?,
+        started: fields.nth(16)?.parse().ok()?,
+    })
+}
+
+fn ps(selection: &[&str]) -> Vec<Process> {
+    // On BSD, a title reaches to the end of its argument, so each column needs its own `-o`.
+    let columns = ["pid=", "ppid=", "pgid=", "stat=", "lstart="].into_iter().flat_map(|column| ["-o", column]);
+    let listed = Command::new("/bin/ps").env_clear().env("TZ", "UTC0").args(selection).args(columns).output();
+    let rows = listed.map(|listed| listed.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&rows).lines().filter_map(parse_row).collect()
+}
+
+fn parse_row(row: &str) -> Option<Process> {
+    let mut fields = row.split_whitespace();
+    Some(Process {
+        id: fields.next()?.parse().ok()?,
+        parent: fields.next()?.parse().ok()?,
+        group: fields.next()?.parse().ok()?,
+        state: parse_state(fields.next()?),
+        // Start times are only compared for equality, so the date's digits are enough.
+        started: fields.flat_map(str::chars).filter(char::is_ascii_digit).collect::<String>().parse().ok()?,
+    })
+}
+
+fn parse_state(letters: &str) -> State {
+    match letters.chars().next() {
+        Some('Z' | 'X') => State::Zombie,
+        Some('T' | 't') => State::Stopped,
+        _ => State::Running,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_look_like_fields() {
+        let stat = "7 (a) Z 1 (b) T 5 6 6 0 -1 4194304 80 0 0 0 0 0 0 0 20 0 1 0 4242 3133440 350";
+        let expected = Process { id: 7, parent: 5, group: 6, started: 4242, state: State::Stopped };
+        assert_eq!(parse_stat(7, stat), Some(expected));
+    }
+
+    #[test]
+    fn only_the_first_letter_of_ps_is_the_state() {
+        let expected = Process { id: 7, parent: 5, group: 6, started: 20_830_592_027, state: State::Running };
+        assert_eq!(parse_row("    7     5     6 SXs+ Sat Jan  2 08:30:59 2027    "), Some(expected));
+        assert_eq!(parse_row(""), None);
+    }
+}
