@@ -3,11 +3,9 @@
 //! Each handshake signs and verifies for up to some milliseconds. After a failure, thousands of
 //! clients connect at once. On the server's own workers, renewals would wait behind all of them.
 
-use std::thread::available_parallelism;
-
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Maximum number of a port's threads. They take at most half the CPUs.
+/// Maximum number of a port's threads.
 const THREADS_MAX: usize = 4;
 
 /// A port's threads for handshakes. Dropping this value ends them.
@@ -16,7 +14,7 @@ pub struct Threads(Option<Runtime>);
 
 impl Threads {
     pub fn start() -> Self {
-        let threads = available_parallelism().map_or(1, |cpus| (cpus.get() / 2).clamp(1, THREADS_MAX));
+        let threads = ringfence_machine::threads::half().min(THREADS_MAX);
         let built = Builder::new_multi_thread().worker_threads(threads).thread_name("handshakes").enable_time().build();
         Self(built.inspect_err(|error| tracing::warn!(%error, "the threads for TLS handshakes can't be started")).ok())
     }

@@ -9,6 +9,7 @@ use std::{
 
 use ringfence_input::typed;
 use ringfence_listen::open_files;
+use ringfence_machine::threads;
 use ringfence_raft::{
     Ending,
     free_space::{enough, free_bytes, lacks_inodes},
@@ -23,6 +24,7 @@ use ringfence_server::{
     server::Server,
 };
 use tokio::{
+    runtime::Builder,
     signal::unix::{Signal, SignalKind, signal},
     sync::mpsc,
     time::timeout,
@@ -66,9 +68,12 @@ pub fn main() -> ExitCode {
         say(loaded.settings.show(&loaded.values).trim_end());
         return ExitCode::SUCCESS;
     }
+    if let Some(count) = loaded.settings.threads {
+        threads::set(count);
+    }
     let collector = logs::start(&loaded.settings);
     open_files::raise_limit();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(workers()).enable_all().build() {
+    let runtime = match Builder::new_multi_thread().worker_threads(threads::workers()).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             report_error(&loaded.settings, &format!("threads can't be started: {error}"));
@@ -87,13 +92,6 @@ pub fn main() -> ExitCode {
     runtime.shutdown_timeout(Duration::from_millis(200));
     drop(loaded);
     code
-}
-
-/// Returns the number of worker threads: one fewer than the CPUs, but at least one. That leaves a
-/// CPU for the log writer's thread. An extra worker would be woken for each message and find
-/// nothing to do. Slow work runs on other threads.
-fn workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
 /// Returns a channel that gets one message when standard input ends. If `is_watched` is false, the
@@ -139,6 +137,7 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
         client_listen = %settings.client_listen,
         peer_listen = %settings.node.peer_listen,
         data_dir = %data_dir(settings),
+        threads = threads::count(),
         "ringfenced starts"
     );
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {

@@ -1,6 +1,6 @@
 //! Runs a batch on the local state, with each job on the threads of its tier.
 
-use std::{num::NonZero, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use ringfence_replica::{Replica, blocking};
 use tokio::{sync::Semaphore, task::yield_now, time::Instant};
@@ -16,8 +16,7 @@ use crate::{
     subscribers::Subscribers,
 };
 
-/// Maximum number of threads for each of the two upper tiers. Each is also limited to half the
-/// number of processors.
+/// Maximum number of threads for each of the two upper tiers.
 const THREADS_MAX: usize = 4;
 /// A batch takes no further job after this time, because its first jobs wait for their replies.
 const BATCH_TIME_MAX: Duration = Duration::from_millis(250);
@@ -33,8 +32,7 @@ pub struct Drafter {
 
 impl Drafter {
     pub fn new(replica: Arc<Replica>, subscribers: Arc<Subscribers>) -> Self {
-        let processors = if cfg!(madsim) { 1 } else { std::thread::available_parallelism().map_or(1, NonZero::get) };
-        let threads = || Arc::new(Semaphore::new((processors / 2).clamp(1, THREADS_MAX)));
+        let threads = || Arc::new(Semaphore::new(ringfence_machine::threads::half().min(THREADS_MAX)));
         Self { replica, subscribers, wide_threads: threads(), slow_threads: threads() }
     }
 

@@ -160,6 +160,7 @@ pub const KEYS: &[Key] = &[
         "Collector that traces are sent to (OTLP over gRPC), such as http://127.0.0.1:4317; OTEL_EXPORTER_OTLP_ENDPOINT also sets it",
     ),
     key("traces_per_second", "NUMBER", "Traces to start per second for requests without a trace id; 0 starts none"),
+    key("threads", "NUMBER", "Number that sizes all pools of threads; by default the number of CPUs, at most 8"),
     key("log_format", "text|json", "Format of the logs on standard error"),
     key("log_level", "LEVEL", "error, warn, info, debug, trace, or directives such as info,ringfence_server=debug"),
 ];

@@ -75,6 +75,8 @@ pub struct Settings {
     /// How many traces to start per second for requests that have no trace id. Ignored in
     /// simulation.
     pub traces_per_second: u32,
+    /// The number that sizes all pools of threads, unless the CPUs do. Ignored in simulation.
+    pub threads: Option<usize>,
     /// The format of the logs.
     pub log_format: LogFormat,
     /// The log filter: a level or directives.
@@ -120,6 +122,7 @@ impl Settings {
             slow_request_ms: SLOW_REQUEST_MS,
             otlp_endpoint: None,
             traces_per_second: 0,
+            threads: None,
             log_format: LogFormat::Text,
             log_level: "info".to_owned(),
         }
@@ -204,6 +207,7 @@ impl Settings {
             reader.number("slow_request_ms", 0..=3_600_000, " of milliseconds").unwrap_or(settings.slow_request_ms);
         settings.otlp_endpoint = reader.otlp_endpoint();
         settings.traces_per_second = reader.number("traces_per_second", 0..=500, "").map_or(0, |number| number as u32);
+        settings.threads = reader.number("threads", 1..=256, "").map(|number| number as usize);
         settings.log_format = reader.log_format().unwrap_or(settings.log_format);
         settings.log_level = reader.log_level().unwrap_or(settings.log_level);
         settings

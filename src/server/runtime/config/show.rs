@@ -52,6 +52,7 @@ impl Settings {
             ("traces_per_second", self.traces_per_second.to_string()),
         ]);
         lines.extend(state_bytes_max.map(|bytes| ("state_bytes_max", bytes.to_string())));
+        lines.extend(self.threads.map(|count| ("threads", count.to_string())));
         lines.extend(self.found_without().map(|ids| ("found_without", ids)));
         let most = [
             ("requests_per_second_each", self.most_each.requests_per_second.map(u64::from)),

@@ -11,9 +11,7 @@
 
 use std::{
     collections::HashMap,
-    num::NonZero,
     sync::Arc,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -23,6 +21,7 @@ use ring::{
     rand::SystemRandom,
 };
 use ringfence_core::access::User;
+use ringfence_machine::threads;
 use tokio::{sync::Semaphore, time::sleep};
 
 use super::passwords::{PASSWORD_BYTES_MAX, Password};
@@ -60,9 +59,8 @@ struct Remembered {
 
 impl Default for Logins {
     fn default() -> Self {
-        let processors = thread::available_parallelism().map_or(TRIED_MIN, NonZero::get);
         Self {
-            turns: Arc::new(Semaphore::new(processors.clamp(TRIED_MIN, TRIED_MAX))),
+            turns: Arc::new(Semaphore::new(threads::count().clamp(TRIED_MIN, TRIED_MAX))),
             places: Semaphore::new(WAITING_MAX),
             key: hmac::Key::generate(HMAC_SHA256, &SystemRandom::new()).ok(),
             remembered: Arc::default(),
