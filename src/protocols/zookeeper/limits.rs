@@ -1,6 +1,8 @@
 //! The limits of a connection, and of all connections of a member.
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
+
+use ringfence_machine::memory;
 
 /// How long the server waits for a client's first message, and for the client to read the last
 /// answer. Healthy clients need far less time.
@@ -51,7 +53,14 @@ pub const WATCH_BYTES: usize = 256;
 /// watches fails with the error code -1 (system error).
 pub const WATCH_BYTES_EACH: usize = 128 << 20;
 /// Maximum memory of the watches of all connections.
-pub const WATCH_BYTES_SHARED: usize = 4 * WATCH_BYTES_EACH;
+pub static WATCH_BYTES_SHARED: LazyLock<usize> = LazyLock::new(|| watch_bytes_shared(memory::limit()));
+
+/// Allows a quarter of the member's memory, and at least four full connections. Watches that share
+/// their paths take only a third of what they count.
+fn watch_bytes_shared(memory: Option<u64>) -> usize {
+    let quarter = memory.and_then(|bytes| usize::try_from(bytes / 4).ok());
+    quarter.unwrap_or_default().max(4 * WATCH_BYTES_EACH)
+}
 
 /// Maximum bytes of data and names in the reply to a `multiRead`. Further parts fail with the error
 /// code -1 (system error). Without a limit, a short request could ask for gigabytes.
@@ -62,3 +71,14 @@ pub const NODES_MANY: u64 = 2000;
 /// Maximum bytes of a user name in credentials. The name is limited because every write carries it.
 /// A longer name fails with the error code -115 (authentication failed).
 pub const USER_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_on_watches_grows_with_the_memory() {
+        let limits = [None, Some(1 << 30), Some(16 << 30)].map(watch_bytes_shared);
+        assert_eq!(limits, [512 << 20, 512 << 20, 4 << 30]);
+    }
+}

@@ -69,7 +69,10 @@ impl fmt::Display for Limit {
             Self::Identities => ("identities of a connection", IDENTITIES_MAX),
             Self::UserBytes => ("bytes in a user's name", USER_BYTES_MAX),
             Self::WatchesOfConnection => ("bytes of a connection's watches", WATCH_BYTES_EACH),
-            Self::WatchesOfMember => ("bytes of a member's watches", WATCH_BYTES_SHARED),
+            Self::WatchesOfMember => {
+                let limit = *WATCH_BYTES_SHARED;
+                return write!(f, "it is over the limit of {limit} bytes of a member's watches; add memory or members");
+            }
             Self::MultiReadBytes => ("bytes in the reply to a multiRead", MULTI_READ_BYTES_MAX),
         };
         write!(f, "it is over the limit of {limit} {what}; {FIXED}")

@@ -104,7 +104,7 @@ impl Table {
         if watcher.bytes >= WATCH_BYTES_EACH {
             return Err(Limit::WatchesOfConnection.into());
         }
-        if self.bytes >= WATCH_BYTES_SHARED {
+        if self.bytes >= *WATCH_BYTES_SHARED {
             return Err(Limit::WatchesOfMember.into());
         }
         let place = service.count_watch().map_err(|_| Limit::WatchesOfUser)?.map(Box::new);
