@@ -9,7 +9,7 @@ use crate::{
     certs::Authority,
     cluster::Cluster,
     error::ClusterError,
-    node::{Lifetime, Node},
+    node::{Lifetime, Node, THREADS_VARIABLE},
     ports::{self, ReservedPort},
     settings::{HTTP_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
 };
@@ -178,6 +178,15 @@ impl Builder {
     #[must_use]
     pub fn environment(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Gives each node three workers even on a small machine, as most users' servers have several.
+    /// The variable `RINGFENCE_THREADS` chooses another number, here or in this process.
+    #[must_use]
+    pub fn several_workers(mut self) -> Self {
+        let threads = std::env::var(THREADS_VARIABLE).unwrap_or_else(|_| "4".to_owned());
+        self.environment.insert(0, (THREADS_VARIABLE.to_owned(), threads));
         self
     }
 

@@ -25,6 +25,8 @@ use crate::{
 
 /// How long to wait for a node to exit after TERM. The server's own shutdown timeout is 5 s.
 pub const STOP_LIMIT: Duration = Duration::from_secs(10);
+/// The variable of the server's setting `threads`. Releases without that setting ignore it.
+pub(crate) const THREADS_VARIABLE: &str = "RINGFENCE_THREADS";
 /// Timeout for a signal such as KILL, STOP or CONT to take effect.
 const SYSTEM_LIMIT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes to read from the end of a log.
@@ -204,8 +206,9 @@ impl Node {
         let mut command = Command::new(words.next().unwrap_or(self.binary.as_os_str()));
         command.args(words).arg("--config").arg(&self.config).stdin(Stdio::null()).stdout(log).stderr(errors);
         // Don't pass on the caller's `RINGFENCE…` variables, which may be meant for other servers.
+        // The number of threads suits every server on this machine.
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("RINGFENCE") {
+            if name.to_string_lossy().starts_with("RINGFENCE") && name != THREADS_VARIABLE {
                 command.env_remove(name);
             }
         }

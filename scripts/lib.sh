@@ -131,6 +131,9 @@ use_installed_tools() {
     PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
 }
 
+# Most users' servers have several workers, so the tests' servers have them on any machine.
+use_several_workers() { export RINGFENCE_THREADS=${RINGFENCE_THREADS:-4}; }
+
 # Go's and Java's programs take longer to build than to run, so their tools optimise less.
 build_go_and_java_quickly() {
     export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"

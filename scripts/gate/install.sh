@@ -57,7 +57,7 @@ install_common() {
     # `scripts/zookeeper` also needs the package lists. Old lists may still do, so this can't fail.
     ((EUID != 0)) || apt_get update || say "apt-get update failed"
     install_packages $(missing ip:iproute2 iptables-restore:iptables nginx:nginx haproxy:haproxy \
-        curl:curl openssl:openssl flock:util-linux shellcheck:shellcheck systemd-analyze:systemd) \
+        curl:curl ps:procps openssl:openssl flock:util-linux shellcheck:shellcheck systemd-analyze:systemd) \
         $(missing_packages php-cli) || code=1
     # For the benchmark's etcd client.
     install_packages $(missing_packages protobuf-compiler libprotobuf-dev) || code=1

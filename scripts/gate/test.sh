@@ -8,8 +8,11 @@ export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} VERDICTS_SEED=${VERDICTS_SEED:-
 RINGFENCED=$(realpath -m "$binaries/ringfenced")
 RINGFENCE_CLI=$(realpath -m "$binaries/ringfence")
 export RINGFENCED RINGFENCE_CLI
-# Tests of real clusters often wait, so two more of them than processors can run at once.
-export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 2))}
+# Tests of real clusters often wait, so two more of them than processors can run at once. But all
+# share one disk, and a container may show far more processors than it gets.
+processors=$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((processors < 4 ? processors + 2 : 6))}
+use_several_workers
 build_go_and_java_quickly
 
 # `rust` leaves out the tests whose names contain one of these, and `slow-rust` runs them.

@@ -27,7 +27,7 @@ pub mod tls;
 pub mod wait;
 pub mod zookeeper;
 
-pub use skip::skip;
+pub use skip::{lacks_linux, skip};
 pub use test_cluster::TestCluster;
 
 /// Compiles the README's Rust program.

@@ -27,3 +27,13 @@ pub fn skip(reason: &str) {
         report.and_then(|mut report| report.write_all(line.as_bytes())).expect("the report is writable");
     }
 }
+
+/// On any system but Linux, [skips](skip) the current test and returns true.
+#[must_use]
+pub fn lacks_linux(needed_for: &str) -> bool {
+    let lacks = !cfg!(target_os = "linux");
+    if lacks {
+        skip(&format!("needs Linux, for {needed_for}"));
+    }
+    lacks
+}

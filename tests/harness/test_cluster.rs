@@ -83,7 +83,7 @@ impl TestCluster {
     /// If they can't be written.
     #[must_use]
     pub fn prepare(builder: Builder) -> Self {
-        let cluster = builder.binary(binaries::server()).build();
+        let cluster = builder.several_workers().binary(binaries::server()).build();
         Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) }
     }
 
@@ -94,7 +94,7 @@ impl TestCluster {
     /// # Panics
     /// If it can't be started.
     pub async fn of_program(builder: Builder, program: &Path) -> Self {
-        let cluster = builder.binary(program).start().await;
+        let cluster = builder.several_workers().binary(program).start().await;
         let test_cluster = Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) };
         test_cluster.level().await;
         test_cluster

@@ -126,6 +126,7 @@ fn cluster(plan: &Plan, directory: &Path) -> Result<Cluster> {
     let schedule = &plan.schedule;
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let mut builder = Cluster::builder()
+        .several_workers()
         .name("torture")
         .nodes(schedule.servers.into())
         .directory(directory)

@@ -87,7 +87,7 @@ impl SlowFollower {
     async fn start(&self, victim: u64) -> Result<Cluster> {
         let directory = self.directory.join(format!("kill-{victim}"));
         let file = directory.join("control");
-        let builder = Cluster::builder().nodes(3).directory(directory).binary(&self.program);
+        let builder = Cluster::builder().several_workers().nodes(3).directory(directory).binary(&self.program);
         let cluster = builder.through(SLOW, control::preloading(&self.library, &file)).build()?;
         Control::make(file)?.with_sync_delay(SYNC_US)?;
         cluster.start().await?;

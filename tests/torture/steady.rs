@@ -69,7 +69,8 @@ impl Steady {
 
     fn cluster(&self, library: Option<&Path>) -> Result<Cluster> {
         let file = self.directory.join("control");
-        let mut builder = Cluster::builder().name("torture").directory(&self.directory).binary(&self.program).tls();
+        let mut builder =
+            Cluster::builder().several_workers().name("torture").directory(&self.directory).binary(&self.program).tls();
         for id in 1..=u64::from(self.servers) {
             let mut through = self.net.there(Host::Machine(Machine::Server(id)));
             through.extend(library.into_iter().flat_map(|library| control::preloading(library, &file)));

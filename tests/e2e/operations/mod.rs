@@ -12,6 +12,7 @@ mod deployments;
 mod directories;
 mod logins;
 mod lost_locks;
+mod machines;
 mod monitoring;
 mod released;
 mod rescue;

@@ -45,7 +45,9 @@ class Servers(ABC):
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         # The developer's own settings and logins must reach no program.
         self.environment = {
-            name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE_")
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith("RINGFENCE_") or name == "RINGFENCE_THREADS"
         }
         self.environment["XDG_CONFIG_HOME"] = str(directory)
         self.operator = {"RINGFENCE_ENDPOINTS": self.endpoints}
