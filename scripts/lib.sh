@@ -1,10 +1,11 @@
 # Shared by the scripts; they source it. Leaves them in the repository's root, with `set -euo pipefail`.
+# demo, cluster, test and simulate also run on macOS: with bash 3.2, BSD's tools and Python 3.9.
 set -euo pipefail
 
 # Whoever asks a script for help is shown what stands at its top, before anything is built.
 case ${1:-} in
 -h | --help | help)
-    sed -n '2,${/^#/!q;s/^# \{0,1\}//;p}' "$0"
+    sed -n '2,${/^#/!q;s/^# \{0,1\}//;p;}' "$0"
     exit 0
     ;;
 esac
@@ -30,6 +31,9 @@ rustc_malloc=${MALLOC_CONF-}
 cargo() { MALLOC_CONF=$rustc_malloc command cargo "$@"; }
 
 say() { printf '%s\n' "$*" >&2; }
+
+# absolute PATH: prints the path from the root. The file needn't exist.
+absolute() { if [[ $1 == /* ]]; then echo "$1"; else echo "$(pwd -P)/$1"; fi; }
 
 # step TITLE COMMAND…: says what is done, does it, and says how long it took. Fails as the command does.
 step() {
@@ -80,7 +84,7 @@ installed_programs() {
 unpack_last_release() {
     local revision
     revision=$(<tests/compat/released/revision)
-    last_release=$(realpath -m "$target/released/$revision")
+    last_release=$(absolute "$target/released/$revision")
     [[ ! -d $last_release ]] || return 0
     git cat-file -e "$revision^{commit}" 2>/dev/null ||
         { say "This needs the commit $revision. Try: git fetch --unshallow" && return 1; }
@@ -102,9 +106,10 @@ find_last_release() {
 
 # cargo, with the sources compiled for the simulated world. Only with `tokio_unstable` can a seed
 # decide tokio's random choices.
+simulated_flags="--cfg madsim --cfg tokio_unstable"
 cargo_simulated() {
-    local flags="--cfg madsim --cfg tokio_unstable"
-    RUSTFLAGS=$flags RUSTDOCFLAGS="$flags ${RUSTDOCFLAGS-}" CARGO_TARGET_DIR=$target_simulated cargo "$@"
+    RUSTFLAGS=$simulated_flags RUSTDOCFLAGS="$simulated_flags ${RUSTDOCFLAGS-}" \
+        CARGO_TARGET_DIR=$target_simulated cargo "$@"
 }
 
 # Prints the directory of llvm-cov and llvm-profdata. They must have the version of rustc's LLVM.
@@ -112,7 +117,7 @@ llvm_tools() {
     local version own conda
     version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
     own=$(rustc --print target-libdir)/../bin
-    conda=$(realpath -m "$target/tools/llvm-$version")
+    conda=$(absolute "$target/tools/llvm-$version")
     if [[ -x $own/llvm-cov ]]; then
         echo "$own"
     elif [[ -x $conda/bin/llvm-cov ]] || micromamba create -qy -p "$conda" -c conda-forge "llvm-tools=$version" >&2; then
@@ -127,7 +132,7 @@ llvm_tools() {
 
 # Tests find the programs that `.ci/run install` has unpacked, and nginx without root.
 use_installed_tools() {
-    tools=$(realpath -m "$target/tools")
+    tools=$(absolute "$target/tools")
     PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
 }
 
@@ -142,7 +147,7 @@ build_go_and_java_quickly() {
 
 # with_suites COMMAND…: lets a Python program import the suites' modules that install tools.
 with_suites() {
-    CLIENTS_DIRECTORY=$(realpath -m "$target/clients") \
+    CLIENTS_DIRECTORY=$(absolute "$target/clients") \
         PYTHONPATH=$PWD/tests/support:$PWD/tests/compat/languages:$PWD/tests/compat/clients "$@"
 }
 

@@ -11,18 +11,17 @@ mkdir -p "$target/tmp"
 TEST_REPORT=$(realpath "$(mktemp "$target/tmp/report.XXXXXX")")
 export TEST_REPORT
 
-declare -A exit_codes=()
-
 # run_step NAME: runs the step unless it has run already, and returns its exit code. The caller sets
 # `rerun` to the command that runs one step.
 run_step() {
-    if [[ -z ${exit_codes[$1]-} ]]; then
+    local result=exit_code_of_${1//-/_}
+    if [[ -z ${!result-} ]]; then
         local code=0
         step "$1" "step_$1" || code=$?
-        exit_codes[$1]=$code
+        printf -v "$result" %s "$code"
         ((code == 0)) || echo "failed: $rerun $1" >>"$TEST_REPORT"
     fi
-    return "${exit_codes[$1]}"
+    return "${!result}"
 }
 
 # run_steps NAME…: runs them all, whether they pass or not.

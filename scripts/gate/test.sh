@@ -5,14 +5,16 @@ use_installed_tools
 # Every run of a commit tries the same cases. Other seeds, or plain `cargo test`, try new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} VERDICTS_SEED=${VERDICTS_SEED:-1}
 # With these set, no test or script starts a build of its own.
-RINGFENCED=$(realpath -m "$binaries/ringfenced")
-RINGFENCE_CLI=$(realpath -m "$binaries/ringfence")
+RINGFENCED=$(absolute "$binaries/ringfenced")
+RINGFENCE_CLI=$(absolute "$binaries/ringfence")
 export RINGFENCED RINGFENCE_CLI
 # Tests of real clusters often wait, so two more of them than processors can run at once. But all
 # share one disk, and a container may show far more processors than it gets.
 processors=$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((processors < 4 ? processors + 2 : 6))}
 use_several_workers
+# macOS allows only 256 open files at first.
+[[ $(ulimit -Sn) != 256 ]] || ulimit -Sn 4096 || true
 build_go_and_java_quickly
 
 # `rust` leaves out the tests whose names contain one of these, and `slow-rust` runs them.
@@ -69,10 +71,9 @@ overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- "faults::ov
 
 # Runs the tests of the crates that aren't default members.
 tool_tests() {
-    local found lines line code=0
+    local found line code=0
     found=$(python3 -B scripts/find_tests.py --tools) || return
-    mapfile -t lines <<<"$found"
-    for line in "${lines[@]}"; do with_own_tmp cargo_test $line || code=1; done
+    while read -r line <&3; do with_own_tmp cargo_test $line || code=1; done 3<<<"$found"
     return "$code"
 }
 
