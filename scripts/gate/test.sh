@@ -88,8 +88,13 @@ torture() {
     RINGFENCE_PROFILE=dev scripts/torture --minutes 2 --seed "${1-1}"
 }
 
-# Optimising would take longer than these seeds. SAMPLE_BUILD='' selects the long tier's build.
-sample() { scripts/simulate ${SAMPLE_BUILD---quick} "$@"; }
+# Optimising would take longer than these seeds, unless only that program is built already.
+# SAMPLE_BUILD='' selects the long tier's build.
+sample() {
+    local build=--quick
+    [[ -x $target_simulated/simulation-quick/simulation || ! -x $target_simulated/simulation/simulation ]] || build=''
+    scripts/simulate ${SAMPLE_BUILD-$build} "$@"
+}
 
 pattern_seeds() {
     local pattern code=0
