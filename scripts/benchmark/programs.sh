@@ -4,18 +4,18 @@ needs() {
     command -v "$1" >/dev/null || { say "$0 needs $1 for $2. On Debian: apt-get install $3"; exit 2; }
 }
 
-# find_example PACKAGE NAME: sets `example` to that program, and RINGFENCED to the server. Builds
+# find_example NAME: sets `example` to that program, and RINGFENCED to the server. Builds
 # only what the directory RINGFENCE_BINARIES doesn't have.
 find_example() {
     local given=${RINGFENCE_BINARIES:-}
-    [[ -n $given ]] || cargo build --locked --quiet --profile "$profile" -p ringfenced
+    [[ -n $given ]] || build_programs --quiet
     RINGFENCED=${RINGFENCED:-$(realpath "${given:-$binaries}/ringfenced")}
     export RINGFENCED
-    example=$given/examples/$2
+    example=$given/examples/$1
     # In this tree's own build directory, the example may be older than its sources.
     if [[ -z $given || $given -ef $binaries || ! -x $example ]]; then
-        cargo build --locked --quiet --profile "$profile" -p "$1" --example "$2"
-        example=$binaries/examples/$2
+        cargo build --locked --quiet --profile "$profile" --workspace --example "$1"
+        example=$binaries/examples/$1
     fi
 }
 

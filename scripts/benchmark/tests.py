@@ -37,7 +37,7 @@ class Benchmark(unittest.TestCase):
 
     def test_a_measurement_rebuilds_only_this_trees_example(self) -> None:
         script = """source "$0"; binaries=own profile=dev; cargo() { echo built; }
-                    RINGFENCE_BINARIES=$PWD/$1 find_example package load"""
+                    RINGFENCE_BINARIES=$PWD/$1 find_example load"""
         for directory, wanted in ("own", "built\n"), ("given", ""):
             Path(directory, "examples").mkdir(parents=True)
             Path(directory, "examples/load").touch(0o755)
