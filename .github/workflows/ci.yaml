@@ -1,4 +1,4 @@
-# Runs .ci/run for each pull request, and the parts of `.ci/run all` at night and for a release.
+# Runs .ci/run for each pull request, and `.ci/run all search` in parts at night and for a release.
 name: ci
 
 on:
@@ -26,7 +26,7 @@ jobs:
       matrix:
         part: >-
           ${{ fromJSON(github.event_name == 'pull_request' && '[""]'
-          || '["verify default long", "compat", "last-release", "search", "measure"]') }}
+          || '["verify default long", "compat", "last-release", "mistakes", "measure", "search"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     # .ci/run needs root on Debian. The tests mount volumes and make network namespaces, and their

@@ -117,7 +117,7 @@ STEPS = [
         seeds("determinism", "--check-determinism 8"),
         # The planted mistakes test the checkers.
         seeds("bug-bank", "--bug-bank quick"),
-        seeds("whole-bug-bank", "--bug-bank --starts 1", "search"),
+        seeds("whole-bug-bank", "--bug-bank --starts 1", "mistakes"),
         seeds("fresh-seeds", '--seeds 500 --from "$(fresh_seed)"', "search"),
     ),
 

@@ -14,7 +14,7 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-from main import PARTS
+from main import PARTS, SEARCH
 from step import with_needs
 from table import STEPS
 
@@ -51,13 +51,17 @@ class Table(unittest.TestCase):
             if step.name in ALWAYS:
                 self.assertNotRegex(step.command, "fresh|last_release|semver|baseline")
 
-    def test_all_has_every_tier(self) -> None:
-        self.assertEqual({step.tier for step in STEPS}, {*PARTS, "build", "samples"})
+    def test_all_and_the_search_have_every_tier(self) -> None:
+        self.assertEqual({step.tier for step in STEPS}, {*PARTS, SEARCH, "build", "samples"})
+
+    def test_only_the_search_has_fresh_seeds(self) -> None:
+        for step in STEPS:
+            self.assertEqual("fresh" in step.command, step.tier == SEARCH, step.name)
 
     def test_the_workflow_runs_every_part_of_all(self) -> None:
         workflow = Path(".github/workflows/ci.yaml").read_text(encoding="utf-8")
         [parts] = re.findall(r"\|\| '\[(.*)\]'", workflow)
-        self.assertEqual({"install", *re.findall(r"[\w-]+", parts)}, set(PARTS))
+        self.assertEqual({"install", *re.findall(r"[\w-]+", parts)}, {*PARTS, SEARCH})
 
     def test_some_step_runs_each_part_of_the_clients_suite(self) -> None:
         main = Path("tests/compat/clients/main.py").read_text(encoding="utf-8")
@@ -190,7 +194,7 @@ class Selection(Fake):
             self.assertIn(".ci/run suite/sample\n", output)
 
     def test_all_runs_whole_suites_and_can_run_in_parts(self) -> None:
-        self.finish(self.start("ci", "all", "--list"), 0, "steps: verify/lint suite fresh")
+        self.finish(self.start("ci", "all", "--list"), 0, "steps: verify/lint suite")
         self.finish(self.start("ci", "search", "--list"), 0, "steps: fresh")
 
     def test_released_names_and_flags_are_accepted(self) -> None:
