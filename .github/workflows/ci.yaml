@@ -57,6 +57,8 @@ jobs:
           apt-get update
           apt-get install -y python3-dev python3-pip python3-venv openjdk-17-jdk-headless maven
           rustup toolchain install
+          # The image has rustup's minimal profile.
+          rustup component add clippy rustfmt
       # The nightly run fills this cache for the pull requests.
       - uses: actions/cache@v4
         if: matrix.part == '' || startsWith(matrix.part, 'verify')
@@ -71,3 +73,15 @@ jobs:
           key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/sdk/bindings/Cargo.lock') }}
           restore-keys: cargo-
       - run: .ci/run ${{ matrix.part && 'install' }} ${{ matrix.part }}
+
+  # The README's two commands, with Apple's own bash and Python.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: PATH=/usr/bin:/bin:$PATH scripts/demo
+      - run: PATH=/usr/bin:/bin:$PATH scripts/test
