@@ -102,8 +102,8 @@ step_deb() {
         gzip -9nc CHANGELOG.md >"$usr/share/doc/ringfence/changelog.gz" &&
         rm "$usr/share/ringfence/ringfenced.service" "$usr/share/doc/ringfence/licences/LICENSE" &&
         mkdir -p "$stage"/{DEBIAN,lib/systemd/system} &&
-        # The package has a permanent user, and the lines before [Unit] explain a manual install.
-        sed -n '/^\[Unit\]/,$ { /^DynamicUser=/!p }' cluster/systemd/ringfenced.service \
+        # The lines before [Unit] explain a manual install.
+        sed -n '/^\[Unit\]/,$p' cluster/systemd/ringfenced.service \
             >"$stage/lib/systemd/system/ringfenced.service" &&
         install packaging/debian/{postinst,prerm,postrm} "$stage/DEBIAN" &&
         fill packaging/debian/control |
