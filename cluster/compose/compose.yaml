@@ -4,7 +4,6 @@
 name: ringfence
 
 x-node: &node
-  image: ringfence
   build:
     context: ../..
     dockerfile: cluster/compose/Dockerfile
@@ -29,6 +28,8 @@ x-settings: &settings
 services:
   node1:
     <<: *node
+    # Builds of one tag would collide. The other members' tags share this image's layers.
+    image: ringfence
     environment:
       <<: *settings
       RINGFENCE_NODE_ID: "1"
