@@ -89,3 +89,6 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
+# The id of the pods' user and group, or `assigned` if the platform chooses them. `auto` means
+# `assigned` on OpenShift, and 7601 elsewhere.
+userId: auto

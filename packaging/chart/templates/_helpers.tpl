@@ -13,9 +13,15 @@ securityContext:
 enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:
-  runAsUser: 7601
-  runAsGroup: 7601
-  fsGroup: 7601
+  {{- $user := .Values.userId | default "auto" }}
+  {{- if eq (toString $user) "auto" }}
+  {{- $user = .Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary "assigned" 7601 }}
+  {{- end }}
+  {{- if ne (toString $user) "assigned" }}
+  runAsUser: {{ int64 $user }}
+  runAsGroup: {{ int64 $user }}
+  fsGroup: {{ int64 $user }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}

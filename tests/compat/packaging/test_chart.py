@@ -48,6 +48,7 @@ class Values(Case):
             "tls.peerSecret=My_Secret": "peerSecret",
             "backup.schedule=hourly": "schedule",
             "backup.keep=null": "keep",
+            "userId=0": "userId",
             "members=null": "members",
             "ports.redis=7601": "ports.redis is 7601",
             "ports.redisTls=6380": "needs tls.clientSecret",
@@ -77,6 +78,17 @@ class Values(Case):
             self.assertIn(words, rendered)
         self.assertNotIn("HISTORY_BYTES", rendered)
         self.assertIn('- {name: "regcred"}', run(*template(), "--set=imagePullSecrets=regcred"))
+
+    def test_openshift_chooses_the_user_unless_a_value_does(self) -> None:
+        def ids(*options: str) -> set[str]:
+            rendered = run(*template(), "--values", EVERYTHING, *options)
+            return set(re.findall(r"(?:runAsUser|runAsGroup|fsGroup): (.*)", rendered))
+
+        openshift = "--api-versions=security.openshift.io/v1"
+        self.assertEqual(ids(), {"7601"})
+        self.assertEqual(ids(openshift), set())
+        self.assertEqual(ids("--set=userId=assigned"), set())
+        self.assertEqual(ids(openshift, "--set-json=userId=1000680000"), {"1000680000"})
 
     def test_the_chart_knows_exactly_the_servers_keys(self) -> None:
         run("tar", "-xf", package("*-linux-*.tar.gz"), "-C", self.directory, "--wildcards", "*/bin")
