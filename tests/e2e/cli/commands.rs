@@ -6,8 +6,10 @@ use std::{fs, process::Stdio};
 use ringfence_harness::{
     binaries,
     cli::{Cli, Printed, next, next_line, printed},
+    lacks_linux,
     wait::{poll, until, within},
 };
+use ringfence_machine::processes::{State, Table};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::{
@@ -22,16 +24,13 @@ const WAITING: &str = "echo '{\"pid\":'$$'}'; while :; do sleep 1; done";
 /// A script that prints its process id and suspends itself, as Ctrl-Z would.
 const STOPPED: &str = "echo '{\"pid\":'$$'}'; kill -STOP $$; while :; do sleep 1; done";
 
-/// Returns a process's state letter and its parent's id, or `None` once the process is gone.
-fn state(pid: i64) -> Option<(char, i64)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The process name before these fields may contain anything, brackets included.
-    let mut words = stat.rsplit_once(')')?.1.split_whitespace();
-    Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
+/// Returns a process's state and its parent's id, or `None` once the process is gone.
+fn state(pid: i64) -> Option<(State, i64)> {
+    Table::OWN.find(pid.try_into().unwrap()).map(|process| (process.state, process.parent.into()))
 }
 
 async fn until_stopped(pid: i64) {
-    poll("the command to be stopped", async || state(pid), |state| matches!(state, Some(('T', _)))).await;
+    poll("the command to be stopped", async || state(pid), |state| matches!(state, Some((State::Stopped, _)))).await;
 }
 
 fn id(child: &Child) -> i64 {
@@ -51,7 +50,7 @@ async fn signals_end_a_command_that_is_stopped() {
         (lock, Signal::TERM, 143),
         (lock, Signal::INT, 130),
         (lock, Signal::QUIT, 131),
-        (lock, Signal::USR1, 138),
+        (lock, Signal::USR1, 128 + Signal::USR1.as_raw()),
         (elect, Signal::TERM, 143),
     ] {
         let (mut child, mut lines) = cli.start(arguments);
@@ -103,6 +102,9 @@ fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
 
 #[tokio::test]
 async fn a_background_job_that_reads_from_the_terminal() {
+    if lacks_linux("Python's `pty.spawn`, which can hang on macOS") {
+        return;
+    }
     let (_cluster, cli) = Cli::with_cluster(1).await;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pid");
@@ -130,13 +132,16 @@ async fn a_background_job_that_reads_from_the_terminal() {
     until_stopped(command).await;
     let mut keys = shell.stdin.take().unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut keys, b"on\n").await.unwrap();
-    poll("the command to read", async || state(command), |state| matches!(state, Some(('S', _)))).await;
+    poll("the command to read", async || state(command), |state| matches!(state, Some((State::Running, _)))).await;
     tokio::io::AsyncWriteExt::write_all(&mut keys, b"\x04").await.unwrap();
     assert!(within("the shell to end", shell.wait()).await.unwrap().success());
 }
 
 #[tokio::test]
 async fn orphans_of_a_command_leave_no_zombies() {
+    if lacks_linux("adopting orphans") {
+        return;
+    }
     let (_cluster, cli) = Cli::with_cluster(1).await;
     // Each `sleep` becomes an orphan, because its subshell exits at once.
     let script = format!("for each in 1 2 3 4 5; do (sleep 0.1 &); done; {WAITING}");
@@ -144,8 +149,8 @@ async fn orphans_of_a_command_leave_no_zombies() {
     let command = pid(&mut lines).await;
     let parent = id(&child);
     until("the orphans to be collected", async || {
-        let all = fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        let children: Vec<i64> = all.filter(|pid| state(*pid).is_some_and(|(_, of)| of == parent)).collect();
+        let children = Table::OWN.all().into_iter().filter(|process| i64::from(process.parent) == parent);
+        let children: Vec<i64> = children.map(|process| process.id.into()).collect();
         if children == [command] { Ok(()) } else { Err(children) }
     })
     .await;

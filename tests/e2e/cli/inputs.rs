@@ -138,6 +138,9 @@ async fn a_backup_can_be_written_to_files_pipes_and_devices() {
         ("mkfifo unread; exec 3<>unread 4>unread 3<&-; rm unread; ringfence backup - >&4", 71, "Broken pipe"),
         ("ringfence backup /dev/full", 71, "No space left"),
     ] {
+        if line.contains("/dev/full") && ringfence_harness::lacks_linux("/dev/full") {
+            continue;
+        }
         let (ended, _, said) = shell(&cli, directory.path(), line).await;
         assert!(ended == Some(code) && said.contains(words), "{line}: {ended:?}, {said}");
     }

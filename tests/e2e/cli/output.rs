@@ -7,6 +7,7 @@ use ringfence_harness::{
     cli::{Cli, next, printed},
     wait::{poll, within},
 };
+use ringfence_machine::processes::Table;
 use serde_json::{Value, json};
 
 use crate::common::write_file;
@@ -101,8 +102,8 @@ async fn a_command_whose_lock_is_lost_is_stopped() {
     assert_eq!(cli.object(&["lock", "release", "l", "--token", &token, "--force"]).await["token"], reported["token"]);
     let status = within("the command to be stopped", child.wait()).await.unwrap();
     assert_eq!(status.code(), Some(75));
-    let process = format!("/proc/{}", reported["pid"]);
-    assert!(!std::path::Path::new(&process).exists(), "the command is gone");
+    let process = reported["pid"].to_string().parse().unwrap();
+    assert_eq!(Table::OWN.find(process), None, "the command is gone");
     // A late write under the lost token is refused.
     let late = cli.run(&["kv", "put", "k", "late", "--holds", &format!("l={token}")]).await;
     assert_eq!(late.status.code(), Some(3), "{late:?}");

@@ -5,8 +5,10 @@ use std::{fs, process::Stdio};
 use ringfence_harness::{
     TestCluster,
     cli::{Cli, Printed, next_line, printed},
+    lacks_linux,
     wait::within,
 };
+use ringfence_machine::processes::{State, Table};
 use rustix::process::Signal;
 use tokio::{
     process::Child,
@@ -28,11 +30,14 @@ fn start(cli: &Cli, command: &str, script: &str) -> (Child, Printed) {
 }
 
 fn is_running(pid: &str) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+    Table::OWN.find(pid.parse().unwrap()).is_some_and(|process| process.state != State::Zombie)
 }
 
 #[tokio::test]
 async fn a_signal_ends_work_that_has_left_the_commands_process_group() {
+    if lacks_linux("`timeout` and `setsid`") {
+        return;
+    }
     let (_cluster, cli) = Cli::with_cluster(1).await;
     let scripts = [
         format!("timeout 1h {WORK}; true"),
@@ -52,6 +57,9 @@ async fn a_signal_ends_work_that_has_left_the_commands_process_group() {
 
 #[tokio::test]
 async fn a_command_that_exits_by_itself_leaves_only_its_daemons_running() {
+    if lacks_linux("`timeout` and `setsid`") {
+        return;
+    }
     let cluster = TestCluster::start(1).await;
     let (cli, place) = (Cli::of(&cluster), tempfile::tempdir().unwrap());
     let end = place.path().join("end");
@@ -70,6 +78,9 @@ async fn a_command_that_exits_by_itself_leaves_only_its_daemons_running() {
 
 #[tokio::test]
 async fn a_lost_share_is_stopped_while_standard_error_is_full() {
+    if lacks_linux("GNU's `dd`") {
+        return;
+    }
     let cluster = TestCluster::start(1).await;
     let script = "dd if=/dev/zero of=/dev/fd/3 bs=1 oflag=nonblock 3>&2 2>/dev/null
         echo $$ $RINGFENCE_LOCK $RINGFENCE_TOKEN; exec sleep 600";

@@ -3,6 +3,7 @@
 pub mod abuse;
 mod bursts;
 mod cut_off;
+#[cfg(target_os = "linux")]
 mod failing_disk;
 mod far_clients;
 mod firewall;
