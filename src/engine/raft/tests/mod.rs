@@ -17,6 +17,7 @@ mod late_snapshot;
 mod leader_transfer;
 mod level_3_samples;
 mod level_4_samples;
+mod log_model;
 mod log_retention;
 mod member_removal;
 mod purge_races;

@@ -22,8 +22,6 @@ const AGE: Duration = Duration::from_millis(500);
 pub struct Cache {
     entries: VecDeque<LogEntry>,
     bytes: usize,
-    /// Entries below this index are on the disk.
-    durable: u64,
     /// A recent sample of the log's growth: a time, and the index that was appended at that time. A
     /// new sample is taken when this sample is `AGE` old.
     noted: Option<(Instant, u64)>,
@@ -47,12 +45,12 @@ impl Cache {
         self.entries.push_back(entry);
     }
 
-    /// Notes that the entries up to this index are durable, and evicts old entries.
-    pub fn durable(&mut self, index: u64) {
-        self.durable = self.durable.max(index.saturating_add(1));
-        let (durable, old) = (self.durable, self.old);
+    /// Evicts old entries up to `last`, which has just become durable. The cache doesn't remember
+    /// `last`, because a truncation may already wait behind that entry's batch.
+    pub fn durable(&mut self, last: u64) {
+        let old = self.old;
         let may_go =
-            |index, bytes| index < durable && (index < old || bytes > tunable("log-cache-bytes", CACHE_BYTES_MAX));
+            |index, bytes| index <= last && (index < old || bytes > tunable("log-cache-bytes", CACHE_BYTES_MAX));
         while let Some(entry) = self.entries.pop_front_if(|entry| may_go(entry.log_id.index, self.bytes)) {
             self.bytes -= weight(&entry);
         }
@@ -63,7 +61,6 @@ impl Cache {
         while let Some(entry) = self.entries.pop_back_if(|entry| entry.log_id.index >= from) {
             self.bytes -= weight(&entry);
         }
-        self.durable = self.durable.min(from);
         self.old = self.old.min(from);
     }
 
