@@ -76,7 +76,7 @@ impl Position {
     }
 
     /// Moves the cursor past these changes, which were the oldest in the buffer. Returns whether
-    /// the buffer is now empty.
+    /// the watch may rest until the hub wakes it. The hub wakes only live watches.
     pub fn pass(&mut self, changes: &[Arc<Change>]) -> bool {
         for change in changes {
             self.next = change.revision + 1;
@@ -88,7 +88,7 @@ impl Position {
         if self.waiting.is_empty() {
             self.waiting.shrink_to(KEPT_PLACES);
         }
-        self.waiting.is_empty()
+        self.live && self.waiting.is_empty()
     }
 
     /// Drops the buffer. The watch reads those changes from history instead.

@@ -297,6 +297,11 @@ impl Hub {
         watches.all(is_sent).then_some(feeds.published)
     }
 
+    #[cfg(test)]
+    pub(super) fn sweep_now(&self) {
+        self.feeds.lock().sweep(self.replica.revision());
+    }
+
     pub(super) fn remove(&self, feed: &Feed) {
         self.feeds.lock().index.remove(feed);
     }

@@ -167,7 +167,7 @@ impl Watching {
     }
 
     /// Finds the next message if that is quick. `None` if the watch must read the state.
-    fn look(&self, bytes_max: usize) -> Option<Found> {
+    pub(super) fn look(&self, bytes_max: usize) -> Option<Found> {
         let position = self.feed.position();
         if position.live {
             let mut bytes = 0;
@@ -187,13 +187,13 @@ impl Watching {
         founded.or_else(|| self.hub.catch_up.glance(&self.feed.filter.span, from))
     }
 
-    fn wanted(&self, bytes_max: usize) -> Wanted {
+    pub(super) fn wanted(&self, bytes_max: usize) -> Wanted {
         let from = self.feed.position().next;
         Wanted { filter: self.filter().clone(), from, snapping: self.snapping.clone(), bytes_max }
     }
 
     /// Moves the cursor past what was found, and makes a step of it.
-    fn take(&mut self, found: Found) -> Step {
+    pub(super) fn take(&mut self, found: Found) -> Step {
         let mut is_drained = false;
         let step = match found {
             Found::Buffered(changes) if changes.is_empty() => Step::Idle,

@@ -12,6 +12,7 @@ use super::*;
 use crate::fake::{entry, txn};
 
 mod load;
+mod model;
 
 struct FakeCluster {
     replica: Arc<Replica>,
