@@ -25,6 +25,8 @@ mod interest;
 mod leader;
 #[cfg(madsim)]
 mod mistakes;
+#[cfg(test)]
+mod model_tests;
 mod pauses;
 pub mod queueing;
 mod renewals;
