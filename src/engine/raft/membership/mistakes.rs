@@ -11,6 +11,7 @@ use crate::{
 
 impl Administrator {
     /// For `OldAnswerConfirms`.
+    #[expect(clippy::disallowed_methods, reason = "this is the mistake, and it shows that the ban works")]
     pub async fn openrafts_read_index(&self) -> Result<u64, ReadIndexError> {
         let read = self.raft.get_read_log_id(ReadPolicy::LeaseRead).await;
         read.map(|(read, _)| read.index()).map_err(|_| ReadIndexError::NoQuorum)
