@@ -1,0 +1,95 @@
+//! Searches all states of the [specification](spec). `tests/model/run --help` has the commands.
+
+mod guards;
+mod log;
+mod spec;
+
+use std::process::ExitCode;
+
+use stateright::{Checker as _, Model as _};
+
+use guards::{GUARDS, Guard};
+use log::Log;
+use spec::{Bounds, LATE_MAX, Message, Spec, Step};
+
+/// The model must pass in each of these.
+const PROOFS: [Bounds; 3] = [
+    Bounds { terms: 3, entries: 2, late: 1, lost_disks: 1 },
+    Bounds { terms: 3, entries: 3, late: 0, lost_disks: 1 },
+    Bounds { terms: 2, entries: 2, late: 1, lost_disks: 2 },
+];
+
+/// The model is safe without this guard. docs/raft.md says why, and why the code needs it.
+const REDUNDANT: Guard = Guard::SnapshotCoversBarrier;
+
+/// Returns small bounds in which the model fails without this guard. They lie within one of
+/// [`PROOFS`], so the missing guard is the only cause.
+fn bounds_for(guard: Guard) -> Bounds {
+    match guard {
+        Guard::EntryOfLeadersTerm | Guard::NoticeOfCurrentTerm => Bounds { lost_disks: 0, ..PROOFS[0] },
+        Guard::SnapshotNamesRun => PROOFS[2],
+        _ => Bounds { terms: 2, ..PROOFS[0] },
+    }
+}
+
+/// Searches breadth first on one thread, so a counterexample is a shortest one, and always the
+/// same. Prints the result, and returns whether all states are safe.
+fn is_safe(bounds: Bounds, without: Option<Guard>, prints_steps: bool) -> bool {
+    let title = without.map_or_else(|| format!("{bounds:?}"), |guard| format!("Without {guard:?}"));
+    let checker = Spec { bounds, without }.checker().spawn_bfs().join();
+    let Some(path) = checker.discoveries().into_values().next() else {
+        println!("{title}: all {} states are safe", checker.unique_state_count());
+        return true;
+    };
+    let violation = path.last_state().violation().expect("a counterexample ends in a violation");
+    let steps = path.into_actions();
+    println!("{title}: {violation}, after {} steps", steps.len());
+    if prints_steps {
+        println!("  member 0 leads in term 1, with the vote of member 1");
+        steps.into_iter().for_each(|(id, step)| println!("  member {id}: {}", describe(step)));
+    }
+    false
+}
+
+fn describe(step: Step) -> String {
+    match step {
+        Step::Receive(Message { from, term, body }) => format!("Receive {body:?} of term {term}, from member {from}"),
+        Step::SendLate(_, Message { term, body, .. }) => format!("Send {body:?} of term {term}, which is delayed"),
+        _ => format!("{step:?}"),
+    }
+}
+
+fn parse_bounds(words: &[String]) -> Option<Bounds> {
+    let numbers: Vec<u8> = words.iter().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+    let [terms @ 1..=7, entries @ ..=Log::ENTRIES_MAX, late, lost_disks] = numbers[..] else { return None };
+    Some(Bounds { terms, entries, late: late.into(), lost_disks }).filter(|bounds| bounds.late <= LATE_MAX)
+}
+
+fn run(words: &[String]) -> Result<(), String> {
+    let prove = |bounds| is_safe(bounds, None, true).then_some(()).ok_or("The design is unsafe.".to_owned());
+    let refute = |guard, prints_steps| match is_safe(bounds_for(guard), Some(guard), prints_steps) {
+        true if guard != REDUNDANT => Err(format!("The model must fail without {guard:?}.")),
+        false if guard == REDUNDANT => Err(format!("The model needs {guard:?}, against docs/raft.md.")),
+        _ => Ok(()),
+    };
+    match words {
+        [] => {
+            PROOFS.into_iter().try_for_each(prove)?;
+            GUARDS.iter().try_for_each(|guard| refute(*guard, false))
+        }
+        [name] => {
+            let guard = GUARDS.iter().find(|guard| format!("{guard:?}").eq_ignore_ascii_case(name));
+            refute(*guard.ok_or(format!("There is no guard {name}. The guards are {GUARDS:?}."))?, true)
+        }
+        _ => prove(parse_bounds(words).ok_or(format!(
+            "Bounds are four numbers: 1 to 7 terms, up to {} entries, up to {LATE_MAX} late messages, and lost disks.",
+            Log::ENTRIES_MAX
+        ))?),
+    }
+}
+
+fn main() -> ExitCode {
+    let Err(why) = run(&std::env::args().skip(1).collect::<Vec<_>>()) else { return ExitCode::SUCCESS };
+    eprintln!("{why}");
+    ExitCode::FAILURE
+}
