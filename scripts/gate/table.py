@@ -16,9 +16,10 @@ from step import Lane, Step
 NATIVE, SIMULATED, TOOLS, IDLE, REAL = Lane
 RELEASED = "tests/compat/released/run"
 CLIENTS = "scripts/languages clients"
-# The clients' rules that keep two holders apart, and events complete. The others are about
-# failovers, which the election also has, and about credentials and clean stops.
+# The clients' rules that keep two holders apart, and events complete.
 SAFETY_RULES = "1 2 3 5 6 8 9 10 11 12 15 16"
+# These take long, so every run has them only for Rust, on which Python and Node build.
+FAILOVER_RULES = "4 7"
 
 
 def install(name: str, command: str) -> Step:
@@ -93,6 +94,7 @@ STEPS = [
     *only_in_all(verify("rustdoc", NATIVE, "document"),
                  verify("versus", NATIVE, "versus", after="install")),
     verify("programs", TOOLS, "same_features"),
+    verify("model", TOOLS, "tests/model/run lint"),
     verify("page", TOOLS, "scripts/page check"),
     verify("release", TOOLS, "scripts/release check"),
     verify("released-apis", TOOLS, f"{RELEASED} proto python node go java"),
@@ -109,6 +111,7 @@ STEPS = [
     seeds("zookeeper-seeds", "--profile zookeeper --seeds 6"),
     seeds("redis-seeds", "--profile redis --seeds 6"),
     seeds("sets", "--profile sets --seeds 6"),
+    Step("model", "long", IDLE, "tests/model/run"),
     # At its low priority, this fills the time in which the real clusters wait.
     verify("clippy-simulated", IDLE, "linted_simulation check --all-targets"),
     *only_in_all(
@@ -140,7 +143,7 @@ STEPS = [
              "tests/compat/etcd/run --server ringfence --only large"),
     *sampled(real("packages", "compat", "scripts/packages test"), "package_sample"),
     *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
-             f"{CLIENTS} fence election {SAFETY_RULES}"),
+             f"{CLIENTS} fence election {SAFETY_RULES} && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
              f"{CLIENTS} go java lint unit"),
     *only_in_all(

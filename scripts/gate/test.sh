@@ -104,10 +104,12 @@ pattern_seeds() {
     return "$code"
 }
 
-# Locks, fenced transactions, and the end of a former holder's work; and the tests in Node.
+# Locks, fenced transactions, the end of a former holder's work, stops and proclamations; and the
+# tests in Node.
 package_sample() {
     local node="test_node.py and not kit and not tracer"
-    scripts/packages test -k "test_locks.py or test_fenced.py or test_cancellation.py or ($node)"
+    local ends="test_cancellation.py or test_stopping.py"
+    scripts/packages test -k "test_locks.py or test_fenced.py or test_proclaim.py or $ends or ($node)"
 }
 
 benchmark_tests() {
