@@ -13,7 +13,7 @@
 //! barrier, and so is in the snapshot. A forgotten vote does no harm either. A candidate for a
 //! later term may still count that vote, but it also needs the vote of a member that has the
 //! barrier. That member refuses, because the candidate's log lacks the barrier.
-//! docs/decisions/lost-disks.md has the whole proof.
+//! docs/raft.md has the whole proof.
 //!
 //! Between the two steps, a majority stores that the member's former disk is
 //! [replaced](crate::membership::replaced).
