@@ -2,15 +2,15 @@
 //! requests as `dyn Any`. The script reads the list of RPCs from the API's descriptors, so nobody
 //! has to maintain that list.
 
-#[cfg(not(madsim))]
-fn main() {}
-
-#[cfg(madsim)]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     use std::{env, fs, path::Path};
 
     const PROTO: &str = "../proto";
     println!("cargo::rerun-if-changed={PROTO}/ringfence/v1");
+    // With `--target`, cargo compiles this script without the target's flags.
+    if env::var_os("CARGO_CFG_MADSIM").is_none() {
+        return Ok(());
+    }
     let files = fs::read_dir(Path::new(PROTO).join("ringfence/v1"))?;
     let files = files.map(|file| Ok(Path::new("ringfence/v1").join(file?.file_name())));
     let mut files = files.collect::<std::io::Result<Vec<_>>>()?;

@@ -64,6 +64,7 @@ pub mod world;
 pub mod run;
 
 /// With this allocator, the simulation uses a sixth less CPU time than with the system allocator.
-#[cfg(madsim)]
+/// On macOS it would draw its random numbers from a function that madsim replaces.
+#[cfg(all(madsim, target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: ringfence_allocator::Allocator = ringfence_allocator::Allocator;
