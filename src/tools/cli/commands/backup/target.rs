@@ -155,6 +155,7 @@ fn sync_names(file: &Path) -> io::Result<()> {
                     error.kind(),
                     io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::InvalidInput
                 ) => {}
+            Err(error) if error.raw_os_error() == Some(nix::libc::ENOTSUP) => {}
             synced => synced?,
         }
     }
