@@ -53,7 +53,7 @@ const TOP_LEVEL: &[&str] = &[
     "tests",
 ];
 /// Top-level entries that programs create, and git ignores.
-const LEFT_BEHIND: &[&str] = &[".ringfence", "target"];
+const LEFT_BEHIND: &[&str] = &[".DS_Store", ".ringfence", "target"];
 
 /// Words forbidden in source files, each with its meaning. Each word is split in two, so that this
 /// file doesn't break the rule itself.
