@@ -1,6 +1,6 @@
 //! A library that the torture test preloads into a server, to replace libc's sync and wall clock
 //! functions. The library can delay or fail syncs, and shift the clock. An environment variable
-//! names a control file. Without that file, the library changes nothing.
+//! names a control file. Without that file, the library changes neither. It also has [`naps`].
 //!
 //! The control file holds three little-endian 64-bit numbers:
 //!
@@ -11,6 +11,8 @@
 //! Each replaced function reads the file on every call, so a change applies at once.
 
 #![allow(unsafe_code, reason = "there is no safe way to replace libc's functions and make system calls")]
+
+mod naps;
 
 use std::{
     ffi::{c_int, c_long},

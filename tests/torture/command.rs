@@ -25,6 +25,7 @@ use ringfence_torture::{
     control, disks,
     faults::Means,
     keep,
+    naps::Naps,
     net::{self, Net},
     plan,
     round::{self, Outcome, Plan},
@@ -62,7 +63,7 @@ struct Arguments {
     /// The number of servers, 3 or 5 [default: drawn from the seed].
     #[arg(long, value_parser = clap::value_parser!(u8).range(3..=5))]
     nodes: Option<u8>,
-    /// Seconds with faults in a round, of a steady run, or of load beside a slow follower.
+    /// Seconds with faults in a round, or the length of any other kind of run.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(5..=600))]
     seconds: u32,
     /// Leave out these kinds of faults, such as `failing-sync`; separate several with commas.
@@ -79,6 +80,11 @@ struct Arguments {
     /// other member in turn. Fails if writes stop for over 2 s, or a lock is lost.
     #[arg(long, conflicts_with_all = ["minutes", "rounds", "seed", "nodes", "without", "under", "json", "keep"])]
     slow_follower: bool,
+    /// Put the servers' threads to sleep at random instants, under large transactions. Fails if a
+    /// read, a watch or a lock shows an entry half applied.
+    #[arg(long, conflicts_with = "slow_follower")]
+    #[arg(conflicts_with_all = ["minutes", "rounds", "seed", "nodes", "without", "under", "json", "keep"])]
+    naps: bool,
     /// Use only process faults, on the loopback address, even as root.
     #[arg(long)]
     loopback: bool,
@@ -168,7 +174,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         conditions::use_own_name_servers(&directory(&name))?;
     }
     let net = match &missing {
-        _ if arguments.slow_follower => None,
+        _ if arguments.slow_follower || arguments.naps => None,
         None => Some(Net::make(&name, SERVERS_MAX, if arguments.steady { 1 } else { CLIENTS_MAX })?),
         Some(why) if !arguments.under.is_empty() => bail!("--under needs private networks: {why}"),
         Some(why) => {
@@ -203,7 +209,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     };
     drop(made);
     torture.totals.took(begun.elapsed());
-    if !arguments.steady && !arguments.slow_follower {
+    if !arguments.steady && !arguments.slow_follower && !arguments.naps {
         torture.report()?;
     }
     Ok(match (interrupted, torture.totals.failed) {
@@ -220,6 +226,9 @@ impl Torture<'_> {
         }
         if self.arguments.slow_follower {
             return self.slow_follower().await;
+        }
+        if self.arguments.naps {
+            return self.naps().await;
         }
         for seed in self.arguments.seed.. {
             let Some(seconds) = self.seconds() else { break };
@@ -250,6 +259,17 @@ impl Torture<'_> {
             library: self.library.clone().context("--slow-follower needs the library that scripts/torture builds")?,
         };
         test.run().await
+    }
+
+    async fn naps(&self) -> Result<()> {
+        let test = Naps {
+            time: Duration::from_secs(self.arguments.seconds.into()),
+            directory: directory(&self.name),
+            program: self.program.clone(),
+            library: self.library.clone().context("--naps needs the library that scripts/torture builds")?,
+        };
+        println!("{}", test.run().await?);
+        Ok(())
     }
 
     /// The options that give a run the same conditions.

@@ -14,6 +14,7 @@
 //! - [`net`] creates the networks, and [`firewall`] cuts links and drops packets.
 //! - [`conditions`] last for a whole run, and [`steady`] tests them without faults.
 //! - [`slow_follower`] kills a member beside one whose disk is slow.
+//! - [`naps`] looks for races between a server's threads.
 //! - [`disks`] creates small file systems, and [`control`] delays or fails syncs and shifts clocks.
 //! - [`faults`] decides which faults are possible, and [`target`] injects them.
 //! - [`watcher`] polls the servers, and [`scroll`] watches their keys to reconstruct the log.
@@ -33,6 +34,7 @@ pub mod field;
 pub mod firewall;
 pub mod keep;
 pub mod machines;
+pub mod naps;
 pub mod net;
 pub mod plan;
 pub mod round;
