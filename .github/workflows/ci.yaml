@@ -26,7 +26,7 @@ jobs:
       matrix:
         part: >-
           ${{ fromJSON(github.event_name == 'pull_request' && '[""]'
-          || '["verify default long", "compat", "last-release", "mistakes", "measure", "search"]') }}
+          || '["verify default long", "compat", "last-release", "mistakes", "systems", "measure", "search"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     # .ci/run needs root on Debian. The tests mount volumes and make network namespaces, and their

@@ -16,7 +16,7 @@ from step import Lane, Step
 POLL_S = 0.05
 # An interrupted step has this long to stop its clusters and remove its networks.
 CLEAN_UP_S = 30
-FUNCTIONS = {"install": "install.sh", "verify": "verify.sh"}
+FUNCTIONS = {"install": "install.sh", "verify": "verify.sh", "systems": "systems.sh"}
 HERE = Path(__file__).resolve().parent
 
 

@@ -1,7 +1,7 @@
 """Every step of scripts/verify, scripts/test and .ci/run. step.py explains the fields.
 
 A step stands below those that it needs or waits for. Its command can call the functions of
-scripts/lib.sh, and of its tier's file: install.sh, verify.sh, or else test.sh.
+scripts/lib.sh, and of its tier's file: install.sh, verify.sh, systems.sh, or else test.sh.
 
 Plain `.ci/run` runs every step, except those inside `only_in_all` and the whole suites inside
 `sampled`. It has no time to spare, so give a long suite a sample.
@@ -100,7 +100,9 @@ STEPS = [
     verify("released-apis", TOOLS, f"{RELEASED} proto python node go java"),
 
     build("build-last-release", TOOLS, "find_last_release"),
-    *only_in_all(Step("semver", "last-release", TOOLS, f"{RELEASED} semver")),
+    *only_in_all(Step("semver", "last-release", TOOLS, f"{RELEASED} semver"),
+                 Step("macos", "systems", TOOLS, "check_macos"),
+                 Step("windows", "systems", TOOLS, "check_windows")),
 
     Step("sample", "default", IDLE, "sample --seeds 2 --from 1", needs=("build-sample",)),
     # This has the scenarios and the kept schedules.
@@ -127,6 +129,8 @@ STEPS = [
     real("rust", "default", "with_own_tmp default_tests", "build-tests"),
     # This has the faults, and the data of released versions.
     real("slow-rust", "long", "slow_tests", "build-slow-tests"),
+    *sampled(real("one-worker", "long", "one_worker", "build-slow-tests"),
+             "one_worker native::locks:: etcd::watches:: etcd::lists::"),
     # The sample has the tests of the product: the power cuts, and a short round of torture.
     *sampled(real("test-tools", "long", "tool_tests", "build-all-tests"), "crash_tests"),
     *sampled(real("applications", "long", "application_tests", "build-slow-tests"),
@@ -135,6 +139,7 @@ STEPS = [
              "overload_tests writes_without_pause"),
     *only_in_all(real("broken-disk", "long", "broken_disk", "build-broken-disk"),
                  real("torture", "long", "torture")),
+    *sampled(real("naps", "long", "naps 120"), "naps 15"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),
              "scripts/languages examples python-grpc"),

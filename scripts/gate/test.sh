@@ -64,6 +64,8 @@ default_tests() {
 slow_tests() {
     with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}" --skip=faults::overloaded::
 }
+# On two CPUs a server has one worker, which any blocking call stalls.
+one_worker() { RINGFENCE_THREADS=2 with_own_tmp cargo_test --test e2e -- "${slow[@]/#/--skip=}" "$@"; }
 application_tests() { with_own_tmp cargo_test --tests -- "${applications[@]}"; }
 application_sample() { with_own_tmp cargo_test --tests -- patterns::{gateway,sagas,shards,streams,view}::; }
 # These loads take every processor. Beside other tests, a starved leader misses its heartbeats.
@@ -87,6 +89,7 @@ torture() {
     fi
     RINGFENCE_PROFILE=dev scripts/torture --minutes 2 --seed "${1-1}"
 }
+naps() { RINGFENCE_PROFILE=dev scripts/torture --naps --seconds "$1"; }
 
 # Optimising would take longer than these seeds, unless only that program is built already.
 # SAMPLE_BUILD='' selects the long tier's build.
