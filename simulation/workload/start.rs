@@ -154,6 +154,9 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
             .iter_mut()
             .for_each(|(_, number)| *number *= u64::from(rand::RngExt::random_bool(&mut rng, share)));
     }
+    // It ends others' claims, which can hide a forgotten waiter. So it joins only the seeds in
+    // which that happens anyway.
+    all.push((Kind::new(plain::improviser), weights.breakers.min(1)));
     all
 }
 

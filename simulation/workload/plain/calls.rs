@@ -84,9 +84,11 @@ macro_rules! questions {
 questions! {
     ClusterClient.status(v1::ClusterStatusRequest) -> v1::ClusterStatusResponse;
     ElectionClient.campaign(v1::ElectionCampaignRequest) -> v1::ElectionCampaignResponse;
+    ElectionClient.proclaim(v1::ElectionProclaimRequest) -> v1::ElectionProclaimResponse;
     ElectionClient.resign(v1::ElectionResignRequest) -> v1::ElectionResignResponse;
     LockClient.acquire(v1::LockAcquireRequest) -> v1::LockAcquireResponse;
     LockClient.acquire_all(v1::LockAcquireAllRequest) -> v1::LockAcquireAllResponse;
+    LockClient.describe(v1::LockDescribeRequest) -> v1::LockDescribeResponse;
     LockClient.hold(v1::LockHoldRequest) -> v1::LockHoldResponse;
     LockClient.list(v1::LockListRequest) -> v1::LockListResponse;
     LockClient.release(v1::LockReleaseRequest) -> v1::LockReleaseResponse;

@@ -73,11 +73,7 @@ async fn hold(worker: &mut Worker, mut request: LockHoldRequest, lease: &Lease) 
             worker.rest(20.0, 200.0).await;
             continue;
         };
-        let standing = match answer.state() {
-            HoldState::Waiting => Standing::Waiting,
-            HoldState::Held => Standing::Held,
-            _ => Standing::Lost,
-        };
+        let standing = standing(answer.state());
         if request.token != 0 {
             record(worker, (request.token, answer.token), standing, sent);
         }
@@ -107,7 +103,7 @@ async fn hold(worker: &mut Worker, mut request: LockHoldRequest, lease: &Lease) 
 }
 
 /// Renews the session without `Hold`, and records the news of its claim.
-async fn renew(worker: &mut Worker, hold: &LockHoldRequest) {
+pub(super) async fn renew(worker: &mut Worker, hold: &LockHoldRequest) {
     let (sent, caller) = (worker.recorder().now(), worker.new_grpc_caller());
     let Ok(answer) = caller.ask(SessionRenewRequest { session_ids: vec![hold.holder_id], request: 0 }).await else {
         return;
@@ -137,7 +133,15 @@ fn acquire(request: &LockHoldRequest) -> Action {
     Action::acquire(&request.name, Mode::Exclusive, request.holder_id)
 }
 
-fn record(worker: &Worker, (asked, answered): (u64, u64), standing: Standing, sent: Time) {
+pub(super) fn standing(state: HoldState) -> Standing {
+    match state {
+        HoldState::Waiting => Standing::Waiting,
+        HoldState::Held => Standing::Held,
+        _ => Standing::Lost,
+    }
+}
+
+pub(super) fn record(worker: &Worker, (asked, answered): (u64, u64), standing: Standing, sent: Time) {
     let news = News { client: worker.me(), asked, answered, standing, sent, received: worker.recorder().now() };
     worker.recorder().add(|history| history.holds.push(news));
 }

@@ -84,7 +84,7 @@ async fn past_holds(worker: &mut Worker) {
 
 /// A page of a list, or the description of one item.
 #[derive(Default)]
-struct Page {
+pub(super) struct Page {
     header: Option<ResponseHeader>,
     lines: Vec<String>,
     more: bool,
@@ -93,7 +93,7 @@ struct Page {
 }
 
 /// Makes a query, and records its answer.
-async fn shown(worker: &mut Worker, look: Look) -> Option<Page> {
+pub(super) async fn shown(worker: &mut Worker, look: Look) -> Option<Page> {
     let read = if worker.below(4) == 0 { Read::Stale { min_revision: worker.seen() } } else { Read::Linearizable };
     let open = worker.begin(Action::Look { look: look.clone(), read });
     let page = ask(worker.new_grpc_caller(), look, read).await;

@@ -12,6 +12,7 @@ mod looks;
 mod predecessor;
 mod queues;
 mod resends;
+mod unscripted;
 pub(super) mod watching;
 
 pub(super) use holds::holder;
@@ -19,3 +20,4 @@ pub(super) use leaders::listener;
 pub(super) use looks::inspector;
 pub(super) use queues::{contender, patient_contender};
 pub(super) use resends::resender;
+pub(super) use unscripted::improviser;
