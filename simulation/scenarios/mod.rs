@@ -25,6 +25,7 @@ mod leader_cut_off;
 mod lone_founder;
 mod partitions;
 mod paused_holder;
+mod power_cut;
 mod preferred_leader;
 mod quorum_of_both;
 mod regions;
@@ -65,6 +66,12 @@ pub const ALL: &[Scenario] = &[
         about: "a lock outlasts a partition, but not its holder's pause, and the late write is refused",
         plan: three_servers,
         script: |world| Box::pin(paused_holder::script(world)),
+    },
+    Scenario {
+        name: "power-cut",
+        about: "all servers lose power, and a lock survives",
+        plan: three_servers,
+        script: |world| Box::pin(power_cut::script(world)),
     },
     Scenario {
         name: "leader-cut-off",

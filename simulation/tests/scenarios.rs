@@ -34,3 +34,8 @@ fn the_manual_lists_each_one() {
         ALL.iter().map(|scenario| scenario.name).filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
     assert_eq!(missing, [""; 0], "docs/simulation.md must describe each scenario");
 }
+
+#[test]
+fn the_manual_shows_a_whole_scenario() {
+    assert!(include_str!("../../docs/testing.md").contains(include_str!("../scenarios/power_cut.rs")));
+}
