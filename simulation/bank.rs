@@ -189,6 +189,7 @@ pub const EXPECTED: &[Expected] = expected! {
     StalledSnapshotAwaited, Calm, false, ["progress"];
     StartBeforeRelease, Calm, false, ["progress"];
     FailingDiskNotExcused, Calm, false, ["progress"];
+    DelayOutlastsRepair, Calm, false, ["progress"];
     NoDriftAllowance, Default, true, ["trust"];
     PauseCounted, Storm, true, ["leader_clock"];
     OpeningNotRenewed, Default, true, ["deadlines"];

@@ -1,4 +1,4 @@
-//! The kept schedules in this directory. Each names the planted mistake that switches its fix off.
+//! The kept schedules in this directory. Each must show that it still reaches its bug.
 
 use std::{fs, path::PathBuf};
 
@@ -6,22 +6,27 @@ use ringfence_probes::Bug;
 
 use crate::{
     checkers::Broken,
-    run::{Options, run},
+    run::{Options, Outcome, run},
     schedule::Schedule,
 };
+
+/// Any change of the code shifts the timing, so a schedule gets this many seeds to reach its bug.
+const SEEDS_MAX: usize = 40;
 
 /// A schedule that once showed a bug.
 pub struct Regression {
     pub path: PathBuf,
-    /// `None` if a dependency or the simulator has the fix, or a unit test guards it.
+    /// The planted mistake that switches the fix off.
     pub mistake: Option<Bug>,
+    /// Without such a mistake, the mark of the state in which the bug struck.
+    mark: Option<String>,
     pub schedule: Schedule,
 }
 
 /// Reads all kept schedules.
 ///
 /// # Panics
-/// If a file is invalid, or names no mistake.
+/// If a file is invalid, or names neither a mistake nor a mark.
 #[must_use]
 pub fn all() -> Vec<Regression> {
     let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).expect("the kept schedules");
@@ -35,17 +40,42 @@ fn read(path: PathBuf) -> Result<Regression, String> {
     let text = fs::read_to_string(&path).map_err(|error| error.to_string())?;
     let name = text.lines().find_map(|line| line.strip_prefix("# mistake "));
     let mistake = Bug::ALL.iter().copied().find(|bug| Some(bug.name()) == name);
-    if mistake.is_none() && name != Some("none") {
-        return Err("no `# mistake NAME` names a mistake".to_owned());
+    let mark = text.lines().find_map(|line| line.strip_prefix("# reaches ")).map(str::to_owned);
+    if mistake.is_some() == mark.is_some() {
+        return Err("it needs either `# mistake NAME` with a known name, or `# reaches MARK`".to_owned());
     }
-    Ok(Regression { path, mistake, schedule: text.parse()? })
+    Ok(Regression { path, mistake, mark, schedule: text.parse()? })
 }
 
 impl Regression {
     /// Runs the faults with this seed's timing, and returns the first violation.
     #[must_use]
     pub fn broken(&self, seed: u64, has_mistake: bool) -> Option<Broken> {
-        let (schedule, bug) = (Some(Schedule { seed, ..self.schedule.clone() }), self.mistake.filter(|_| has_mistake));
-        run(seed, &Options { schedule, bug, ..Options::default() }).first_broken().cloned()
+        self.replay(seed, has_mistake).first_broken().cloned()
+    }
+
+    /// Finds a seed that reaches the bug, and checks that today's code passes it.
+    ///
+    /// # Errors
+    /// If no seed reaches the bug, or a run without the mistake fails.
+    pub fn check(&self) -> Result<(), String> {
+        for seed in (self.schedule.seed..).take(SEEDS_MAX) {
+            if self.mistake.is_some() && self.broken(seed, true).is_none() {
+                continue;
+            }
+            let fixed = self.replay(seed, false);
+            if let Some(broken) = fixed.first_broken() {
+                return Err(format!("seed {seed} fails: {broken:?}"));
+            }
+            if self.mark.as_deref().is_none_or(|mark| fixed.marks.contains_key(mark)) {
+                return Ok(());
+            }
+        }
+        Err(format!("none of {SEEDS_MAX} seeds reaches its bug"))
+    }
+
+    fn replay(&self, seed: u64, has_mistake: bool) -> Outcome {
+        let schedule = Some(Schedule { seed, ..self.schedule.clone() });
+        run(seed, &Options { schedule, bug: self.mistake.filter(|_| has_mistake), ..Options::default() })
     }
 }

@@ -130,14 +130,9 @@ mod simulated {
     }
 
     #[test]
-    fn kept_schedules_fail_without_their_fixes_and_pass_with_them() {
+    fn kept_schedules_reach_their_bugs_and_pass() {
         for kept in ringfence_simulation::regressions::all() {
-            let path = kept.path.display();
-            let seed = kept.mistake.map_or(kept.schedule.seed, |mistake| {
-                let seed = (kept.schedule.seed..).take(40).find(|seed| kept.broken(*seed, true).is_some());
-                seed.unwrap_or_else(|| panic!("{path} passes with {}", mistake.name()))
-            });
-            assert_eq!(kept.broken(seed, false), None, "{path}, with seed {seed}");
+            assert_eq!(kept.check(), Ok(()), "{}", kept.path.display());
         }
     }
 }

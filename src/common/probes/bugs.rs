@@ -295,6 +295,8 @@ bank! {
     StartBeforeRelease = "start-before-release",
     /// The simulation expects a server to keep running on a disk that fails.
     FailingDiskNotExcused = "failing-disk-not-excused",
+    /// The simulation lets slow disks and hanging chunks outlast their repair.
+    DelayOutlastsRepair = "delay-outlasts-repair",
     /// The client allows nothing for the drift of clocks.
     NoDriftAllowance = "no-drift-allowance",
     /// The leader's clock counts a pause of its process.

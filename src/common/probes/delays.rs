@@ -15,7 +15,7 @@ const FAULTY_FROM: Duration = Duration::from_millis(250);
 pub(crate) async fn repaired() {
     let (waiter, notified) = oneshot::channel();
     ask(|world| world.notify_of_repair(waiter));
-    if notified.await.is_err() {
+    if notified.await.is_err() || crate::plant!(DelayOutlastsRepair) {
         std::future::pending::<()>().await;
     }
 }

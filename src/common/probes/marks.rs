@@ -133,6 +133,13 @@ pub const QUARANTINED: &str = "member was quarantined";
 /// one seed in two hundred reaches it. The tests of log reads cover the case.
 pub const PURGED_UNDER_READER: &str = "log was purged under a stream to a follower";
 
+// Kept schedules must reach these states, in which their bugs struck. Random seeds needn't.
+pub const MINORITY_LEADER_REFUSED: &str = "follower stayed with the majority against its leader's commits";
+pub const LEADER_REFUSED_BY_MAJORITY: &str = "leader was quarantined by refusals alone";
+pub const DIVERGED_SNAPSHOT_STOPPED: &str = "diverged leader stopped its snapshot";
+pub const PURGE_OVERTAKES_FOLLOWER: &str = "purge was asked for entries that a follower lacks";
+pub const STREAM_ABANDONED: &str = "replication stream was abandoned with unanswered requests";
+
 thread_local! {
     static HITS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }

@@ -145,6 +145,8 @@ impl Answers {
                 },
                 () = &mut self.deadline_timer => {
                     if self.in_flight.is_overdue(self.reply_timeout) {
+                        #[cfg(madsim)]
+                        ringfence_probes::hit(ringfence_probes::marks::STREAM_ABANDONED);
                         return Some(Err(Status::deadline_exceeded("a response on the replication stream timed out")));
                     }
                     self.deadline_timer = deadline_timer(self.reply_timeout);

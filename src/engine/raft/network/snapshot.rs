@@ -91,7 +91,13 @@ fn chunks(input: Input, may_go_on: impl Fn() -> bool) -> impl Stream<Item = pb::
         let (input, data) = read_chunk(input).await?;
         Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, input))
     });
-    chunks.take_while(move |_| std::future::ready(may_go_on()))
+    chunks.take_while(move |_| {
+        #[cfg(madsim)]
+        if !may_go_on() {
+            ringfence_probes::hit(ringfence_probes::marks::DIVERGED_SNAPSHOT_STOPPED);
+        }
+        std::future::ready(may_go_on())
+    })
 }
 
 async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {

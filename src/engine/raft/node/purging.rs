@@ -37,6 +37,10 @@ async fn purgeable(Parts { settings, raft, disk, transfers, .. }: &Parts) -> Opt
     let by_bytes = disk.log.before(newest, settings.snapshot_bytes);
     let last = newest.checked_sub(settings.keep_entries).max(by_bytes)?.min(previous);
     let matched = matched(&raft.data_metrics().borrow_watched());
+    #[cfg(madsim)]
+    if matched.values().any(|has| (disk.log.purged().unwrap_or(0)..last).contains(has)) {
+        ringfence_probes::hit(ringfence_probes::marks::PURGE_OVERTAKES_FOLLOWER);
+    }
     match transfers.purgeable(&matched, newest, Instant::now()) {
         Some(unneeded) if unneeded >= last => Some(last),
         Some(unneeded) if has_room(disk) => Some(unneeded).filter(|unneeded| *unneeded > 0),

@@ -230,7 +230,13 @@ impl Comparison {
         if foreign_history.is_committed_by(view.voted_for) && has_majorities(&sides.with_leader, &view.voters) {
             return self.quarantine("the majority").await;
         }
+        #[cfg(madsim)]
+        if foreign_history.is_committed_by(view.voted_for) && has_majorities(&agreeing, &view.voters) {
+            ringfence_probes::hit(ringfence_probes::marks::MINORITY_LEADER_REFUSED);
+        }
         if has_majorities(&sides.refusing, &view.voters) {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::LEADER_REFUSED_BY_MAJORITY);
             return self.quarantine(&named(&sides.refusing)).await;
         }
         // If this member is the leader, it can't differ from the leader, so clear that alarm. A
