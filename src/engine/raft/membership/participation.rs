@@ -246,7 +246,7 @@ impl Participation {
     ///
     /// # Errors
     /// Says why the member doesn't take part. The status code isn't one that a broken connection
-    /// causes, so the caller's retry limiter doesn't slow its retries.
+    /// causes, so the caller doesn't take this member for disconnected.
     pub fn expect_takes_part(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         #[cfg(madsim)]
         ringfence_probes::plant!(BlankVotes => return Ok(()));

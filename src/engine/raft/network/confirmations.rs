@@ -127,8 +127,8 @@ impl Unconfirmed {
     /// Returns the voter's id if it confirms.
     async fn ask(&self, pool: &Pool, to: u64) -> Option<u64> {
         let address = &self.members.get_node(&to)?.peer;
-        // The heartbeats notice when a member is back.
-        if pool.limiter().is_failing(address) || pool.traffic().is_muted() {
+        // Each read would dial a member that is down. The heartbeats notice when it is back.
+        if pool.is_disconnected(address) || pool.traffic().is_muted() {
             return None;
         }
         let (sender, vote) = (Some(pool.sender(to)), Some(codec::vote_to(&self.vote)));

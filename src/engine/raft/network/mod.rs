@@ -8,7 +8,7 @@
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`pool`] keeps the connections, one for each [`lane`]. [`sockets`] opens them.
 //! - [`ping`] tests whether large messages pass.
-//! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
+//! - [`trouble`] remembers which members are unreachable, and explains why.
 //! - [`link`] implements links.
 //! - [`leader_contact`] records when a leader's message last arrived.
 
@@ -47,7 +47,6 @@ pub mod leader_contact;
 pub mod link;
 pub mod ping;
 pub mod pool;
-pub mod retry_limiter;
 pub mod snapshot;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;

@@ -17,7 +17,6 @@ use super::{
     MESSAGE_BYTES_MAX,
     append::Transport,
     link::asks::{CallClient, CallLink},
-    retry_limiter::RetryLimiter,
     sockets::{self, Dialer},
     traffic::Traffic,
     trouble::Troubles,
@@ -43,18 +42,15 @@ struct Inner {
     cluster: u64,
     node: u64,
     reached: Mutex<HashMap<(String, Lane), CallClient>>,
-    limiter: RetryLimiter,
     troubles: Troubles,
     traffic: Traffic,
     dialer: Dialer,
 }
 
 impl Pool {
-    /// Creates a node's pool. `pause` is the time between attempts to contact an unreachable
-    /// member.
-    pub fn new(cluster: u64, node: u64, pause: Duration, dialer: Dialer) -> Self {
+    pub fn new(cluster: u64, node: u64, dialer: Dialer) -> Self {
         let (reached, troubles, traffic) = Default::default();
-        let inner = Inner { cluster, node, reached, limiter: RetryLimiter::new(pause), troubles, traffic, dialer };
+        let inner = Inner { cluster, node, reached, troubles, traffic, dialer };
         Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
     }
 
@@ -64,23 +60,20 @@ impl Pool {
         Self { instance, disks: Some(disks), ..self }
     }
 
-    pub fn limiter(&self) -> &RetryLimiter {
-        &self.inner.limiter
+    /// Whether a connection to this address has failed, and no call has succeeded since.
+    pub fn is_disconnected(&self, address: &str) -> bool {
+        self.inner.troubles.is_disconnected(address)
     }
 
-    /// Reports an attempt's result to the retry limiter, and logs a lasting failure and its end.
+    /// Records an attempt's result, and logs a lasting failure and its end.
     pub fn record_attempt<T>(&self, member: u64, address: &str, result: Result<T, Status>) -> Result<T, Status> {
-        let Inner { limiter, troubles, .. } = &*self.inner;
+        let troubles = &self.inner.troubles;
         if let Err(status) = &result {
-            limiter.failed(address, status, Instant::now());
             if let Some(why) = troubles.failed(address, status, Instant::now()) {
                 tracing::warn!(member, address, why, "a member can't be reached");
             }
-        } else {
-            limiter.reached(address);
-            if troubles.over(address) {
-                tracing::info!(member, address, "the member is reachable again");
-            }
+        } else if troubles.over(address) {
+            tracing::info!(member, address, "the member is reachable again");
         }
         result
     }

@@ -64,7 +64,7 @@ fn of_system(error: &io::Error) -> String {
     }
 }
 
-/// Tracks unreachable members, to limit log messages about them.
+/// Tracks unreachable members, to limit calls to them, and log messages about them.
 #[derive(Debug, Default)]
 pub struct Troubles {
     /// The current failures, by address.
@@ -74,6 +74,8 @@ pub struct Troubles {
 #[derive(Debug)]
 struct Trouble {
     since: Instant,
+    /// A connection has failed. A timeout or a refusal doesn't count.
+    is_disconnected: bool,
     /// The last logged reason, and its time.
     logged: Option<(String, Instant)>,
 }
@@ -82,7 +84,10 @@ impl Troubles {
     /// Records a failed call. Returns the reason if it should be logged now.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) -> Option<String> {
         let mut open = self.open.lock();
-        let trouble = open.entry(address.to_owned()).or_insert(Trouble { since: now, logged: None });
+        let trouble =
+            open.entry(address.to_owned()).or_insert(Trouble { since: now, is_disconnected: false, logged: None });
+        trouble.is_disconnected |=
+            matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled);
         if now.duration_since(trouble.since) < LOG_AFTER {
             return None;
         }
@@ -93,6 +98,10 @@ impl Troubles {
         }
         trouble.logged = Some((why.clone(), now));
         Some(why)
+    }
+
+    pub fn is_disconnected(&self, address: &str) -> bool {
+        self.open.lock().get(address).is_some_and(|trouble| trouble.is_disconnected)
     }
 
     /// Records a successful call. Returns true if the member's earlier failures were logged.
@@ -140,5 +149,16 @@ mod tests {
         assert!(fails(LOG_AFTER * 2, io::ErrorKind::TimedOut).is_some(), "that wasn't");
         assert!(fails(LOG_AFTER * 2 + PAUSE, io::ErrorKind::TimedOut).is_some());
         assert!(troubles.over("a:1") && !troubles.over("a:1"));
+    }
+
+    #[test]
+    fn only_a_failed_connection_disconnects_and_only_until_the_next_success() {
+        let troubles = Troubles::default();
+        for code in [Code::DeadlineExceeded, Code::FailedPrecondition, Code::ResourceExhausted, Code::Unavailable] {
+            troubles.failed("host:1", &Status::new(code, ""), Instant::now());
+            assert_eq!(troubles.is_disconnected("host:1"), code == Code::Unavailable, "{code:?}");
+        }
+        troubles.over("host:1");
+        assert!(!troubles.is_disconnected("host:1"));
     }
 }

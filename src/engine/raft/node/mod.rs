@@ -37,10 +37,6 @@ use crate::{
     types::{Addresses, TypeConfig},
 };
 
-/// The longest pause between attempts to reach a member. It bounds the delay in noticing that the
-/// member is back. If the heartbeat interval is shorter, that interval is used instead.
-const TRY_PAUSE_MAX: Duration = Duration::from_millis(100);
-
 /// A running member. Clones refer to the same member.
 #[derive(Clone)]
 pub struct Node {
@@ -72,8 +68,7 @@ impl Node {
         let failure = Arc::new(Failure::default());
         let (lock, disk) = open_disk(settings.clone(), failure.clone()).await?;
         let (listener, dialer) = sockets::open(settings.peer_listen, tls).await?;
-        let pause = TRY_PAUSE_MAX.min(Duration::from_millis(settings.heartbeat_ms));
-        let pool = Pool::new(settings.cluster, settings.id, pause, dialer);
+        let pool = Pool::new(settings.cluster, settings.id, dialer);
         let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
         let participation = Participation::open(&disk, settings.joins).await.map_err(raft_error)?;
         let disks = DiskRecords::open(&disk).await;

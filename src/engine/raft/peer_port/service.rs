@@ -439,7 +439,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 }
 
 /// Fails unless the disk has space. The status code isn't one that a broken connection causes, so
-/// the caller's retry limiter doesn't slow its retries.
+/// the leader still asks this member to confirm reads.
 fn expect_space(has_space: bool) -> Result<(), Status> {
     if has_space { Ok(()) } else { Err(convert::disk_full()) }
 }

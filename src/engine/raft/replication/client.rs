@@ -49,8 +49,7 @@ use crate::{
 
 type RpcError = RPCError<TypeConfig>;
 
-/// The initial backoff after a stream opened successfully and then failed. If a stream fails to
-/// open, the retry limiter delays the next attempt instead.
+/// openraft's first pause after a stream has failed, or couldn't be opened.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
@@ -129,12 +128,10 @@ impl Link {
 
     /// Fails if this member is muted or quarantined. This check keeps a quarantined leader from
     /// replicating entries if it couldn't hand leadership over.
-    async fn expect_may_send(&self) -> Result<(), Status> {
+    fn expect_may_send(&self) -> Result<(), Status> {
         if self.network.participation.stage() != Stage::Quarantined && !self.network.pool.traffic().is_muted() {
             return Ok(());
         }
-        // Pause, or openraft would retry at once.
-        Runtime::sleep(BACKOFF_MIN).await;
         Err(Status::unavailable("this member is quarantined, or gives up leading"))
     }
 
@@ -166,18 +163,6 @@ impl Link {
             self.target
         );
         self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
-    }
-
-    /// If the last attempt to reach the member failed, waits until the retry limiter allows another
-    /// attempt.
-    ///
-    /// # Errors
-    /// If another client for the same member has used up the allowed attempt during the wait.
-    async fn wait_for_retry(&self) -> Result<(), RpcError> {
-        let limiter = self.network.pool.limiter();
-        let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
-        Runtime::sleep(left).await;
-        limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(not_now()))
     }
 
     fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RpcError> {
@@ -324,11 +309,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
-        self.expect_may_send().await.map_err(rpc_error)?;
-        // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
-        // comes soon.
-        let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
-        entered.map_err(|_| rpc_error(not_now()))?;
+        self.expect_may_send().map_err(rpc_error)?;
         let request = convert::append_request_to(&rpc, self.sender());
         let mut client = self.network.pool.call_client(&self.address, self.lane).map_err(rpc_error)?;
         let pool = self.network.pool.clone();
@@ -361,8 +342,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            self.expect_may_send().await.map_err(rpc_error)?;
-            self.wait_for_retry().await?;
+            self.expect_may_send().map_err(rpc_error)?;
             let participation = self.network.participation.clone();
             let mut input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
             if self.search != Search::Ended {
@@ -405,7 +385,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        self.expect_may_send().await.map_err(unreachable)?;
+        self.expect_may_send().map_err(unreachable)?;
         let sending: BoxFuture<'_, _> = Box::pin(self.replicate_snapshot(vote, snapshot));
         let sending = Runtime::timeout(option.soft_ttl(), sending);
         let sent = match Runtime::select2(cancel, sending).await {
@@ -440,10 +420,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
         Some(Backoff::new(pauses))
     }
-}
-
-fn not_now() -> Status {
-    Status::unavailable("the member was unreachable a moment ago; backing off")
 }
 
 /// Converts a failure into openraft's `Unreachable` error, which makes openraft back off. Immediate

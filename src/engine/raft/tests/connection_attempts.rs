@@ -6,13 +6,14 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{AppendEntriesRequest, VoteRequest},
 };
+use ringfence_consensus::Consensus as _;
 
 use super::{fixtures::blank, harness::*};
 use crate::{
@@ -29,7 +30,11 @@ struct Port {
 
 impl Port {
     fn open() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        Self::at(([127, 0, 0, 1], 0).into())
+    }
+
+    fn at(address: SocketAddr) -> Self {
+        let listener = TcpListener::bind(address).unwrap();
         let (address, taken) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
         let counting = taken.clone();
         // The thread runs until the process exits.
@@ -56,43 +61,29 @@ impl Port {
     }
 }
 
-fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
-    AppendEntriesRequest {
-        vote: Vote::new_committed(1, 1),
-        prev_log_id: None,
-        entries: Vec::new(),
-        leader_commit: None,
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unreachable_member_is_not_contacted_during_the_pause() {
-    let port = Port::open();
-    // The pause is longer than any test takes.
-    let mut network = network(Duration::from_secs(3600)).await;
-    let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
-    let mut beats = network.new_heartbeat_client(2, &member).await;
-    let option = || RPCOption::new(Duration::from_secs(60));
-
-    assert!(beats.append_entries(heartbeat(), option()).await.is_err());
-    let tried = port.connections().await;
-    assert_eq!(tried, 1);
-    for _ in 0..100 {
-        assert!(beats.append_entries(heartbeat(), option()).await.is_err());
+async fn writes_and_reads_add_no_attempts_to_reach_a_member_that_is_down() {
+    let plan = Plan::in_memory(3);
+    let mut nodes = plan.start_settled().await;
+    nodes.pop().unwrap().stop().await;
+    let began = Instant::now();
+    let port = Port::at(plan.addresses[2]);
+    for _ in 0..300 {
+        propose(&nodes, vec![put("key", "value")]).await;
+        // A read that an election fails has still asked the voters.
+        let _ = nodes[leader(&nodes).await].node.read_index().await;
     }
-    // The pause covers all connections to the member: the replication stream waits too.
-    let mut log = network.new_client(2, &member).await;
-    let requests = futures::stream::iter([heartbeat()]);
-    let opening = log.stream_append(requests, option());
-    let mut opening = std::pin::pin!(opening);
-    assert!(futures::poll!(&mut opening).is_pending());
-    assert_eq!(port.connections().await, tried);
+    // Only timers cause attempts, so a slow machine raises the bound too.
+    let attempts = port.connections().await as u128;
+    let elapsed = began.elapsed();
+    assert!(attempts < 100 + elapsed.as_millis() / 15, "{attempts} attempts in {elapsed:?}");
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_asks_for_no_vote_until_it_takes_part() {
     let port = Port::open();
-    let mut network = network(Duration::ZERO).await;
+    let mut network = network().await;
     let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
     let mut link = network.new_client(2, &member).await;
     let request = || VoteRequest::<TypeConfig>::new(Vote::new(1, 1), None);
@@ -112,7 +103,7 @@ async fn a_founder_asks_for_no_vote_until_it_takes_part() {
 async fn replication_uses_a_link_if_the_member_supports_links() {
     let plan = Plan::in_memory(1);
     let nodes = plan.start_cluster().await;
-    let pool = Pool::new(CLUSTER, 2, Duration::from_secs(1), Default::default());
+    let pool = Pool::new(CLUSTER, 2, Default::default());
     let transport = pool.log_transport(&plan.member(1).peer_address).await.unwrap();
     assert!(matches!(transport, Transport::Link(_)));
     stop_all(nodes).await;
@@ -120,7 +111,7 @@ async fn replication_uses_a_link_if_the_member_supports_links() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_probes_beyond_a_followers_known_committed_entry_need_a_call() {
-    let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Duration::ZERO, Default::default()));
+    let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Default::default()));
     let follower = Forwarder { pool: &pool, to: 2, address: &port.address.to_string(), deadline: PATIENCE };
     let entry = |index| LogId { leader_id: LeaderId { term: 1, node_id: 3 }, index };
     let probe = |index| AppendEntriesRequest {

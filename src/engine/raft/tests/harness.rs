@@ -333,13 +333,13 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
 
 /// Builds the network layer of member 1, with an empty disk, for tests that impersonate that
 /// member.
-pub async fn network(pause: Duration) -> Network {
+pub async fn network() -> Network {
     let disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
     let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
         disks: crate::storage::disk_records::DiskRecords::open(&disk).await,
-        pool: Pool::new(CLUSTER, 1, pause, Default::default()),
+        pool: Pool::new(CLUSTER, 1, Default::default()),
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
         notices: Default::default(),

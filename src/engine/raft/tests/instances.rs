@@ -66,7 +66,7 @@ async fn a_wrongly_founded_cluster_and_the_original_refuse_each_other() {
 async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
     let plan = Plan::in_memory(1);
     let nodes = lone_founder(&plan, 7).await;
-    let pool = Pool::new(CLUSTER, 2, PATIENCE, Default::default());
+    let pool = Pool::new(CLUSTER, 2, Default::default());
     let mut client = pool.client(&plan.member(1).peer_address, Lane::Forward).unwrap();
     let record = DiskRecord { node: 1, disk: 1, since: Some(LogId { term: 100, node: 2, index: 100 }) };
     let status =

@@ -2,8 +2,6 @@
 //! would treat the log as ending with the snapshot: a debug build panics, and a release build
 //! applies nothing until another entry arrives.
 
-use std::time::Duration;
-
 use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::AppendEntriesRequest,
@@ -29,7 +27,7 @@ struct Leader {
 
 impl Leader {
     async fn of(plan: &Plan) -> Self {
-        let mut network = network(Duration::from_millis(10)).await;
+        let mut network = network().await;
         let member = Addresses { client: String::new(), peer: plan.member(2).peer_address, promote: false };
         let log = network.new_client(2, &member).await;
         Self { network, member, log }
