@@ -74,7 +74,7 @@ impl Following {
     }
 
     fn await_leader(&mut self, step: &Step<'_>) {
-        let Step { now, elapsed, own, table, timeouts } = *step;
+        let Step { now, elapsed, own, table, timeouts, .. } = *step;
         let status = |id| table.answer(id).filter(|answer| answer.asked >= self.since).map(|answer| &answer.status);
         let any_voter = |test: &dyn Fn(&MemberStatus) -> bool| step.voters().filter_map(status).any(test);
         // A voter that doesn't list this member may simply lag, and not know yet that this member

@@ -49,7 +49,7 @@ pub(super) struct Handover {
 
 impl Handover {
     pub(super) fn step(&mut self, step: &Step<'_>, decisions: &mut Decisions) {
-        let Step { now, elapsed, own, table, timeouts } = *step;
+        let Step { now, elapsed, own, table, timeouts, .. } = *step;
         self.pause = self.pause.saturating_sub(elapsed);
         self.committed.2 += elapsed;
         if self.committed.2 >= timeouts.ask_calmly * 2 {

@@ -34,6 +34,8 @@ struct Term {
     number: u64,
     began: Instant,
     contact: Contact,
+    /// The length of this process's pauses in the majority's silence, and the end of the last.
+    paused: (Duration, Instant),
     /// For how long the contact has been lost.
     lost: Duration,
     /// Why the leader is silent, and for how long it has been.
@@ -66,6 +68,7 @@ impl Leading {
             number: own.term,
             began: now,
             contact: Contact::Answering,
+            paused: (Duration::ZERO, now),
             lost: Duration::ZERO,
             silent: None,
             waits: BTreeMap::new(),
@@ -94,6 +97,7 @@ impl Term {
         let Step { now, own, table, timeouts, .. } = *step;
         // The votes that elected a new leader count as an answer.
         let silence = own.silence.unwrap_or(Duration::MAX).min(now - self.began);
+        let is_excused = self.without_pauses(step, silence) < timeouts.election;
         // Status requests bypass the log, so slow disks don't delay them.
         let follows = |id| {
             let answer = table.answer(id).filter(|answer| now - answer.arrived <= timeouts.election / 2);
@@ -101,7 +105,7 @@ impl Term {
         };
         self.contact = match self.contact {
             _ if silence < timeouts.election => Contact::Answering,
-            Contact::Answering | Contact::Late if step.is_majority(follows) => Contact::Late,
+            Contact::Answering | Contact::Late if is_excused || step.is_majority(follows) => Contact::Late,
             _ => Contact::Lost,
         };
         self.lost = if self.contact == Contact::Lost { self.lost + step.elapsed } else { Duration::ZERO };
@@ -111,6 +115,17 @@ impl Term {
             decisions.ask = step.ask_voters(timeouts.tick);
         }
         (decisions.contact, decisions.next) = (self.contact, Some(until_doubt));
+    }
+
+    /// Returns the part of the majority's silence in which this process ran, and could ask.
+    fn without_pauses(&mut self, step: &Step<'_>, silence: Duration) -> Duration {
+        let (length, end) = &mut self.paused;
+        *length = silence.saturating_sub(step.now - *end).min(*length);
+        if let Some(pause) = step.pause {
+            *length += pause;
+            *end = step.now;
+        }
+        silence.saturating_sub(*length)
     }
 
     fn may_resume(&self, step: &Step<'_>, (motive, silent): (Motive, Duration)) -> bool {

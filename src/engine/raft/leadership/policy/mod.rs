@@ -53,8 +53,11 @@ impl Policy {
     /// Takes the next decisions. Call it after each change of its inputs, and at least every tick.
     pub fn step(&mut self, now: Instant, own: &Own, table: &Table) -> Decisions {
         let timeouts = self.timeouts;
-        let elapsed = (now - std::mem::replace(&mut self.stepped, now)).min(timeouts.tick * 2);
-        let (step, mut decisions) = (Step { now, elapsed, own, table, timeouts: &timeouts }, Decisions::default());
+        let gap = now - std::mem::replace(&mut self.stepped, now);
+        let elapsed = gap.min(timeouts.tick * 2);
+        let pause = (gap > elapsed).then_some(gap);
+        let step = Step { now, elapsed, pause, own, table, timeouts: &timeouts };
+        let mut decisions = Decisions::default();
         self.leading.step(&step, &mut decisions);
         self.handover.step(&step, &mut decisions);
         decisions.stops_clock = self.lease_clock.step(&step);

@@ -68,10 +68,11 @@ pub enum Contact {
     #[default]
     Answering,
     /// A majority is still in this leader's term, but answers no heartbeat, as when its raft waits
-    /// for a disk. No other leader would do better. Requests keep waiting, because they may commit.
+    /// for a disk. Or this leader was paused, and the others have had no time to answer. Requests
+    /// keep waiting, because they may commit.
     Late,
-    /// No majority confirms this leader's term. Requests end at once, so that their clients turn to
-    /// other members.
+    /// No majority confirms this leader's term. Requests end when their patience does, so that
+    /// their clients turn to other members.
     Lost,
 }
 
@@ -102,6 +103,8 @@ pub struct Step<'a> {
     /// The time since the last step, without a pause of this process. All patience is measured in
     /// it, so that a member blames nobody for its own pause.
     pub elapsed: Duration,
+    /// The whole time since the last step, if this process was paused in it.
+    pub pause: Option<Duration>,
     pub own: &'a Own,
     pub table: &'a Table,
     pub timeouts: &'a Timeouts,

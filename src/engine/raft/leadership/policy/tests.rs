@@ -112,6 +112,19 @@ fn a_leader_without_a_majority_falls_silent_until_one_answers() {
 }
 
 #[test]
+fn a_leader_blames_nobody_for_its_own_pause() {
+    let pause = Duration::from_secs(3);
+    let mut scene = Scene::new(3, 1);
+    scene.peers = vec![None, None];
+    scene.now += pause;
+    scene.own.silence = Some(pause);
+    assert_eq!(scene.pass_while(1, unacknowledged), ["0.125 Late", "0.625 Lost"]);
+    scene.own.silence = Some(Duration::ZERO);
+    assert_eq!(scene.pass(1), ["0.125 Answering"]);
+    assert_eq!(scene.pass_while(1, unacknowledged)[0], "0.5 Lost", "the pause excuses no later silence");
+}
+
+#[test]
 fn a_leader_waits_for_a_majority_whose_disks_stall() {
     let mut scene = Scene::new(3, 1);
     (2..=3).for_each(|id| scene.peer(id).0.disk_stalled = true);
