@@ -1,4 +1,4 @@
-//! Finds the periods in which a leader waited for a commit.
+//! Finds the periods in which a leader waited for a commit, or doubted its majority.
 
 use std::ops::Range;
 
@@ -6,6 +6,9 @@ use crate::history::{History, MS, Replication, SAMPLE_INTERVAL, Server, Time};
 
 /// Beyond the election timeout: two steps of the leader's policy, and a reading of its clock.
 pub(super) const STEPS: Time = 300 * MS;
+
+/// After a doubt about its majority, a leader's clock may stand still for this long.
+const GRACE: Time = 250 * MS;
 
 /// Returns the runs of samples in which a leader waits for the same commit.
 pub(super) fn waits(samples: &[Replication]) -> impl Iterator<Item = Range<usize>> {
@@ -17,9 +20,19 @@ pub(super) fn waits(samples: &[Replication]) -> impl Iterator<Item = Range<usize
     })
 }
 
-/// Returns the periods in which this server may have stopped its clock: from an election timeout
-/// after an entry began to wait, until an election timeout after its commit.
+/// Returns the periods in which this server may have stopped its clock, in order of their starts.
 pub(super) fn allowed_stops(history: &History, server: Server) -> impl Iterator<Item = (Time, Time)> {
+    let led = history.leaders.iter().filter(|led| led.server == server);
+    let returns = led.clone().zip(led.skip(1)).filter(|(before, after)| before.term == after.term);
+    let doubts = returns.map(|(before, after)| (before.until, after.from + GRACE));
+    let mut stops = Vec::from_iter(doubts.chain(stalls(history, server)));
+    stops.sort_unstable();
+    stops.into_iter()
+}
+
+/// Returns the periods from an election timeout after an entry began to wait, until an election
+/// timeout after its commit.
+fn stalls(history: &History, server: Server) -> impl Iterator<Item = (Time, Time)> {
     let samples = history.replication.get(&server).map_or(&[][..], Vec::as_slice);
     let at = move |place: usize| samples.get(place).map_or(history.end, |sample| sample.at);
     // Count samples instead of time, because a pause of the server prolongs its recovery.

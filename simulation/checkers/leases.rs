@@ -2,7 +2,7 @@
 //! Without further renewals, the session expires within an upper bound.
 //!
 //! The bound is TTL + time without a leader + one renewal window + one tick, plus up to a second
-//! for each change of leader. Slow links, slow disks and lost messages extend the bound, because
+//! for each election. Slow links, slow disks and lost messages extend the bound, because
 //! they delay the entry that expires the session.
 //!
 //! Only [obstacles](super::obstacles) count as time without a leader. A leader that could commit,
@@ -17,7 +17,7 @@ use super::{
     weather::{STAMPS, Weather},
 };
 pub(super) use crate::history::MS;
-use crate::history::{History, Time};
+use crate::history::{History, Led, Time};
 
 /// The longest time for which a server collects renewals before it proposes them.
 pub(super) const WINDOW: Time = 500 * MS;
@@ -158,7 +158,9 @@ fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, fin
 pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
-    let changes = history.leaders.iter().filter(|led| led.from >= from && led.from <= at).count() as Time;
+    let is_elected = |led: &&Led| !history.leaders.iter().any(|it| it.term == led.term && it.from < led.from);
+    let changes =
+        history.leaders.iter().filter(|led| (from..=at).contains(&led.from)).filter(is_elected).count() as Time;
     from + ttl + weather.hindered(from, at) + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 

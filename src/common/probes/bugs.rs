@@ -205,7 +205,7 @@ bank! {
     /// A member that times out waiting for a leader forgets that an earlier attempt of the write
     /// got no answer.
     LostAnswerForgotten = "lost-answer-forgotten",
-    /// A leader that regains its majority ignores the timestamps of its pending entries.
+    /// A leader that regains its majority starts its clock anew from the log.
     ClockSetBack = "clock-set-back",
     /// A read reuses a leadership confirmation that was requested before the read began.
     ReadJoinsRound = "read-joins-round",

@@ -12,6 +12,9 @@
 //! never expires a session.
 //!
 //! The same task [stops](Clock::set_stopped) the clock while the leader's commits stall.
+//!
+//! A leader that doubts its majority stops the clock too, and [resumes](Clock::resume) it if it
+//! still leads that term. So the time in which a stuttering leader serves adds up.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,6 +25,11 @@ use tokio::time::Instant;
 pub const PULSE: Duration = Duration::from_millis(50);
 /// How late a reading may be before the gap counts as a pause.
 pub const LATE_MAX: Duration = Duration::from_millis(250);
+/// After a doubt, the clock stands still for this long, so that the waiting renewals go before any
+/// expiry. A follower sends them again after the next heartbeat.
+const GRACE: Duration = Duration::from_millis(250);
+/// The clock runs for this long between two graces, so that frequent doubts can't freeze it.
+const BETWEEN_GRACES: Duration = Duration::from_secs(2);
 
 /// The state's clock, as the leader of one term reads it.
 pub struct Clock {
@@ -35,6 +43,8 @@ struct Reading {
     last_read: Instant,
     paused: Duration,
     is_stopped: bool,
+    /// The clock's value in the last grace, and the end of that grace.
+    grace: Option<(Duration, Instant)>,
 }
 
 impl Clock {
@@ -48,6 +58,7 @@ impl Clock {
                 last_read: now,
                 paused: Duration::ZERO,
                 is_stopped: false,
+                grace: None,
             }),
         }
     }
@@ -62,15 +73,25 @@ impl Clock {
         self.read_at(Instant::now())
     }
 
-    /// The total length of the pauses that the clock has skipped since this node took over.
-    pub fn paused(&self) -> Duration {
-        self.reading.lock().paused
+    /// Returns the length of the pauses that the clock has skipped since the last call.
+    pub fn take_paused(&self) -> Duration {
+        std::mem::take(&mut self.reading.lock().paused)
     }
 
     /// Reads the clock, and then stops or starts it. Returns whether it was stopped before.
     pub fn set_stopped(&self, is_stopped: bool) -> bool {
         self.now_ms();
         std::mem::replace(&mut self.reading.lock().is_stopped, is_stopped)
+    }
+
+    /// Starts the clock again after a doubt. The time since its last reading doesn't count.
+    pub fn resume(&self, now: Instant) {
+        let mut reading = self.reading.lock();
+        reading.last_read = reading.last_read.max(now);
+        reading.is_stopped = false;
+        if reading.grace.is_none_or(|(at, _)| reading.at >= at + BETWEEN_GRACES) {
+            reading.grace = Some((reading.at, now + GRACE));
+        }
     }
 
     fn read_at(&self, now: Instant) -> u64 {
@@ -82,7 +103,8 @@ impl Clock {
         #[cfg(madsim)]
         ringfence_probes::plant!(PauseCounted => let counted = gap);
         if !reading.is_stopped {
-            reading.at += counted;
+            let grace = reading.grace.map(|(_, end)| end.min(now).saturating_duration_since(reading.last_read));
+            reading.at += counted.saturating_sub(grace.unwrap_or_default());
         }
         reading.paused += gap - counted;
         // Never go backwards: concurrent callers may get the lock in a different order from the one
@@ -122,7 +144,7 @@ mod tests {
         // does.
         let resumed = start + 60_050 * MS;
         assert_eq!(clock.read_at(resumed), 100);
-        assert_eq!(clock.paused(), 59_950 * MS);
+        assert_eq!(clock.take_paused(), 59_950 * MS);
         assert_eq!(clock.read_at(resumed + 50 * MS), 150);
     }
 
@@ -131,9 +153,21 @@ mod tests {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
         assert_eq!(clock.read_at(start + PULSE + LATE_MAX), 300);
-        assert_eq!(clock.paused(), Duration::ZERO);
+        assert_eq!(clock.take_paused(), Duration::ZERO);
         assert_eq!(clock.read_at(start + 2 * (PULSE + LATE_MAX) + MS), 350);
-        assert_eq!(clock.paused(), 251 * MS);
+        assert_eq!(clock.take_paused(), 251 * MS);
+    }
+
+    #[test]
+    fn only_one_of_two_close_doubts_has_a_grace() {
+        let start = Instant::now();
+        let clock = Clock::take_over(1, 7000, start);
+        clock.resume(start + 1000 * MS);
+        assert_eq!(clock.read_at(start + 1200 * MS), 7000);
+        assert_eq!(clock.read_at(start + 1400 * MS), 7150);
+        clock.resume(start + 2000 * MS);
+        assert_eq!(clock.read_at(start + 2200 * MS), 7350);
+        assert_eq!(clock.take_paused(), Duration::ZERO);
     }
 
     #[test]

@@ -35,8 +35,8 @@ impl Inner {
         self.clock.read().clone().filter(|clock| clock.term() == term)
     }
 
-    pub fn set_clock(&self, clock: Option<Arc<Clock>>) {
-        *self.clock.write() = clock;
+    pub fn start_clock(&self, clock: Arc<Clock>) {
+        *self.clock.write() = Some(clock);
         self.clock_started.notify_waiters();
     }
 }

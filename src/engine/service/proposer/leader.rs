@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ringfence_consensus::{Consensus, Leadership};
+use ringfence_consensus::Consensus;
 use ringfence_core::{Entry, query::Stats};
 use tokio::time::{Instant, sleep};
 
@@ -29,32 +29,38 @@ const BACK_OFF: Duration = Duration::from_millis(50);
 
 /// Does the leader's background work whenever this node leads, until the server stops.
 pub(super) async fn run(inner: Arc<Inner>, node: Arc<dyn Consensus>) {
-    // The newest term in which this node has led.
-    let mut led = None;
+    let mut stopped: Option<Arc<Clock>> = None;
     while !inner.stopping.is_stopping() {
         let seen = node.leadership();
-        // Drop the clock, unless this node still leads in the same term.
-        if led != Some(seen.term) || !seen.is_me {
-            inner.set_clock(None);
-        }
+        stopped.take_if(|clock| clock.term() != seen.term);
         tokio::select! {
             biased;
             () = inner.stopping.wait() => {}
             _ = node.leadership_changed(&seen) => {}
-            () = lead(&inner, &node, seen, led == Some(seen.term)), if seen.is_me => {}
+            () = lead(&inner, &node, seen.term, stopped.clone()), if seen.is_me => {}
         }
-        led = inner.clock.read().as_ref().map(|clock| clock.term()).or(led);
+        if let Some(clock) = inner.clock.write().take() {
+            clock.set_stopped(true);
+            stopped = Some(clock);
+        }
     }
-    inner.set_clock(None);
     inner.consensus.clear();
 }
 
-async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, again: bool) {
-    let clock = match inner.clock(seen.term) {
-        Some(clock) => clock,
-        None => take_over(inner, node, seen.term, again).await,
+/// `stopped` is this term's clock, if this node has led the term before a doubt. Never returns.
+async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, term: u64, stopped: Option<Arc<Clock>>) {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(ClockSetBack => let stopped = None::<Arc<Clock>>);
+    let clock = match stopped {
+        Some(clock) => {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::LED_AGAIN);
+            clock.resume(Instant::now());
+            clock
+        }
+        None => take_over(inner, node, term).await,
     };
-    inner.set_clock(Some(clock.clone()));
+    inner.start_clock(clock.clone());
     tokio::select! {
         biased;
         () = pulse(node, &clock) => {}
@@ -63,23 +69,9 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
 }
 
 /// Waits until this node has applied all earlier entries, and then starts the leader's clock at the
-/// state's time. `again` is true if this node is resuming leadership in the same term, after it had
-/// lost its quorum.
-async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: bool) -> Arc<Clock> {
-    #[cfg(madsim)]
-    if again {
-        ringfence_probes::hit(ringfence_probes::marks::LED_AGAIN);
-    }
-    #[cfg(madsim)]
-    let again = again && !ringfence_probes::plant!(ClockSetBack);
+/// state's time.
+async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64) -> Arc<Clock> {
     loop {
-        // Entries that this node proposed while it had no quorum may commit only now, and advance
-        // the state's clock. To wait for those entries, commit an empty entry behind them.
-        if again && let Err(error) = node.propose(Entry { wall_ms: wall_ms(), ..Entry::default() }).await {
-            tracing::debug!(term, %error, "not yet confirmed as leader again");
-            sleep(BACK_OFF).await;
-            continue;
-        }
         match node.read_index().await {
             Ok(index) => {
                 inner.replica.wait_applied(index).await;
@@ -104,23 +96,21 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
 /// Reads the clock regularly, to detect pauses of this process, and stops it while commits stall.
 /// Never returns.
 async fn pulse(node: &Arc<dyn Consensus>, clock: &Clock) {
-    let mut paused = clock.paused();
     loop {
-        sleep(PULSE).await;
         let commits_stall = node.commits_stall();
         match (clock.set_stopped(commits_stall), commits_stall) {
             (false, true) => tracing::warn!("an entry's commit is overdue; time stops counting against sessions' TTLs"),
             (true, false) => tracing::info!("time counts against sessions' TTLs again"),
             _ => {}
         }
-        let total = clock.paused();
-        if total > paused {
+        let paused = clock.take_paused();
+        if !paused.is_zero() {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::LEADER_PAUSED);
-            let left_out_ms = u64::try_from((total - paused).as_millis()).unwrap_or(u64::MAX);
+            let left_out_ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(left_out_ms, "this process was paused; the pause doesn't count against sessions' TTLs");
-            paused = total;
         }
+        sleep(PULSE).await;
     }
 }
 

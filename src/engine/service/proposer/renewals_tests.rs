@@ -78,3 +78,17 @@ async fn a_stall_of_commits_does_not_count_against_a_session() {
         assert_eq!(cluster.proposer.renew(vec![SessionId(1)], 0).await, Ok(Ok(vec![ttl_ms])));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_time_in_which_a_stuttering_leader_serves_counts_against_a_session() {
+    let cluster = fake_cluster(ME, PLENTY);
+    cluster.apply([open(1, 5000)]);
+    for second in 1..=16 {
+        for (leadership, ms) in [(ME, 400), (NOBODY, 600)] {
+            cluster.fake.lead(leadership);
+            sleep(Duration::from_millis(ms)).await;
+        }
+        let lives = cluster.fake.replica.state().1.session_ref(SessionId(1)).is_some();
+        assert_eq!(lives, second < 15, "5 s and three graces, in steps of 0.4 s: second {second}");
+    }
+}
