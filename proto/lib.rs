@@ -37,3 +37,7 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 /// The domain in every `google.rpc.ErrorInfo`.
 pub const ERROR_DOMAIN: &str = "ringfence.v1";
+
+/// A call with this metadata key, and the value `true`, doesn't wait on a member that is cut off.
+/// Its caller retries at another member.
+pub const IMPATIENT: &str = "ringfence-impatient";

@@ -57,11 +57,13 @@ func (f *tokenFile) read(maxAge time.Duration) (string, error) {
 }
 
 // withToken replaces the context's metadata, which the program may have meant for another service.
+// It also tells the member that this client retries by itself.
 func withToken(ctx context.Context, token string) context.Context {
-	if token == "" {
-		return metadata.NewOutgoingContext(ctx, nil)
+	pairs := metadata.Pairs("ringfence-impatient", "true")
+	if token != "" {
+		pairs.Set("authorization", "Bearer "+token)
 	}
-	return metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", "Bearer "+token))
+	return metadata.NewOutgoingContext(ctx, pairs)
 }
 
 // renewedTLS reads the files again for each connection.

@@ -207,6 +207,8 @@ bank! {
     LostAnswerForgotten = "lost-answer-forgotten",
     /// A leader that regains its majority starts its clock anew from the log.
     ClockSetBack = "clock-set-back",
+    /// A leader refuses even patient callers as soon as it doubts its majority.
+    HiccupFailsCallers = "hiccup-fails-callers",
     /// A read reuses a leadership confirmation that was requested before the read began.
     ReadJoinsRound = "read-joins-round",
     /// The client doesn't withdraw a lock request that reaches the cluster after the client has

@@ -10,8 +10,8 @@ use ringfence_proto::{
 };
 
 use crate::{
-    Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, Placement, ProposeError, Proposed,
-    ReadIndexError,
+    Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, Outage, Placement, ProposeError,
+    Proposed, ReadIndexError,
 };
 
 /// A log that a majority agrees on.
@@ -66,6 +66,11 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until the leadership differs from `seen`. If this member stops, the future never
     /// completes. Cancel safe.
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership;
+
+    /// Describes the outage while this member is cut off or [held up](Consensus::held_up).
+    fn outage(&self) -> Outage {
+        Outage::LASTING
+    }
 
     /// Whether this leader can't commit, or couldn't a moment ago. That time must not count against
     /// leases, because their renewals wait.

@@ -17,4 +17,6 @@ pub use alarms::{Alarm, AlarmKind};
 pub use consensus::{Consensus, Membership};
 pub use errors::{AdminError, ForwardError, Ineligibility, Ineligible, ProposeError, ReadIndexError, listed};
 pub use forwards::Forwards;
-pub use views::{Admin, AdminDone, Leadership, Member, NodeStatus, Placement, Proposed, REMOVED, Ticket, explain};
+pub use views::{
+    Admin, AdminDone, Leadership, Member, NodeStatus, Outage, Placement, Proposed, REMOVED, Ticket, explain,
+};

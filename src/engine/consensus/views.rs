@@ -1,6 +1,6 @@
 //! This node's view of the cluster.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use ringfence_core::{Refusal, Reply};
 use ringfence_proto::{peer::Motive, v1::PeerLink};
@@ -69,8 +69,22 @@ pub struct Leadership {
     /// Whether this node is the elected leader.
     pub is_me: bool,
     /// Whether this node has no leader, and no election is about to give it one. Requests should
-    /// then fail at once, so that clients try another member.
+    /// then fail soon, so that clients try another member: see [`Outage`].
     pub cut_off: bool,
+}
+
+/// A time in which this member is cut off, or its disk stalls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// The time since the member noticed the outage; zero if it has none.
+    pub lasted: Duration,
+    /// Until the outage has lasted this long, it may be a mere hiccup.
+    pub doubt: Duration,
+}
+
+impl Outage {
+    /// An outage that only an operator ends, so that no request waits for its end.
+    pub const LASTING: Self = Self { lasted: Duration::MAX, doubt: Duration::ZERO };
 }
 
 /// This node's raft status. An index is 0 if there is no such entry yet.

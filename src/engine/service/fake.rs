@@ -4,7 +4,9 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_consensus::{Consensus, ForwardError, Leadership, Placement, ProposeError, Proposed, ReadIndexError};
+use ringfence_consensus::{
+    Consensus, ForwardError, Leadership, Outage, Placement, ProposeError, Proposed, ReadIndexError,
+};
 use ringfence_core::{
     Command, Entry, Op, OpenSession, Put, Refusal, Reply, Request, SessionId, Span, Txn,
     access::{AccessChange, Rights, Role, Rule, User},
@@ -34,6 +36,8 @@ pub const PLENTY: usize = 1 << 20;
 pub struct Fake {
     pub replica: Arc<Replica>,
     pub leadership: Mutex<Leadership>,
+    /// When the member was cut off, if that may be a hiccup.
+    pub hiccup_began: Mutex<Option<tokio::time::Instant>>,
     pub commits_stall: Mutex<bool>,
     pub changed: Notify,
     /// The errors that the next proposals return. If the flag is set, the proposal is applied
@@ -95,6 +99,11 @@ impl Consensus for Fake {
             std::future::pending::<()>().await;
         }
         Ok(self.replica.applied())
+    }
+
+    fn outage(&self) -> Outage {
+        let doubt = Duration::from_secs(1);
+        self.hiccup_began.lock().map_or(Outage::LASTING, |began| Outage { lasted: began.elapsed(), doubt })
     }
 
     fn commits_stall(&self) -> bool {
@@ -167,6 +176,7 @@ pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> Fak
     let fake = Arc::new(Fake {
         replica: Replica::new(),
         leadership: Mutex::new(leadership),
+        hiccup_began: Mutex::default(),
         commits_stall: Mutex::default(),
         changed: Notify::new(),
         failures: Mutex::default(),

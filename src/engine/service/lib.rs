@@ -65,7 +65,7 @@ pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
 pub use observe::{description::Described, lock_history};
-pub use proposer::Interest;
+pub use proposer::{Interest, Patience};
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 

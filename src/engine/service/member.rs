@@ -13,7 +13,7 @@ use ringfence_replica::{Replica, Stopping};
 use crate::{
     errors::ServiceError,
     observe::timeline::History,
-    proposer::{Proposer, withdrawals::Withdrawals},
+    proposer::{Patience, Proposer, withdrawals::Withdrawals},
     reader::{QuorumContact, ReadError, Reader},
     watch::Hub,
 };
@@ -122,17 +122,18 @@ impl Member {
         Ok(self.reader.linearizable().await?)
     }
 
-    /// Resolves when this member stops or has lost its quorum. Cancel safe.
+    /// Resolves when this member stops or has lacked its quorum beyond the running call's
+    /// patience. Cancel safe.
     pub(crate) async fn leaving(&self) -> Leaving {
-        self.leaving_after(Duration::ZERO).await
+        self.leaving_after(Patience::current(), Duration::ZERO).await
     }
 
-    /// Like [`Member::leaving`], but sits out a loss of the quorum that is shorter than `patience`.
-    pub(crate) async fn leaving_after(&self, patience: Duration) -> Leaving {
+    /// Like [`Member::leaving`], but sits out any loss of the quorum for `at_least`.
+    pub(crate) async fn leaving_after(&self, patience: Patience, at_least: Duration) -> Leaving {
         tokio::select! {
             biased;
             () = self.stopping.wait() => Leaving::Stopping,
-            () = self.contact.lost(patience) => Leaving::CutOff,
+            () = self.contact.lost(patience, at_least) => Leaving::CutOff,
         }
     }
 

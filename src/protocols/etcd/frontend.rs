@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use ringfence_core::KeyVersion;
-use ringfence_service::{Header, Service, members::Members};
+use ringfence_service::{Header, Patience, Service, members::Members};
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Status};
 
@@ -57,9 +57,20 @@ impl Frontend {
     ///
     /// # Errors
     /// [`errors::NO_LEADER`] if the request needs a leader, and this member has none. During an
-    /// election the request waits instead.
+    /// election or a hiccup the request waits instead.
     pub fn service<T>(&self, request: &Request<T>) -> Result<Service, Status> {
-        if needs_leader(request) && self.members.is_leaderless() {
+        self.service_with(request, Patience::current())
+    }
+
+    /// Like [`Frontend::service`], for a stream, and with that stream's patience. Clients reopen
+    /// the streams that need a leader at another member, so those have none.
+    pub(crate) fn stream_service<T>(&self, request: &Request<T>) -> Result<(Service, Patience), Status> {
+        let patience = if needs_leader(request) { Patience::NONE } else { Patience::current() };
+        Ok((self.service_with(request, patience)?, patience))
+    }
+
+    fn service_with<T>(&self, request: &Request<T>, patience: Patience) -> Result<Service, Status> {
+        if needs_leader(request) && self.members.is_leaderless_beyond(patience) {
             return Err(errors::NO_LEADER.into());
         }
         Ok(self.service.for_request(request.extensions().get()))

@@ -69,9 +69,10 @@ impl lease_server::Lease for Frontend {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
-        let (service, end) = (self.service(&request)?, self.ends(&request));
+        let (service, patience) = self.stream_service(&request)?;
+        let end = self.ends(&request);
         let renewals = request.into_inner().ready_chunks(GROUP_MAX);
-        let renewals = renewals.map(move |asked| renew(service.clone(), asked));
+        let renewals = renewals.map(move |asked| patience.scope(renew(service.clone(), asked)));
         Ok(Response::new(until(renewals.buffered(GROUPS_MAX).flat_map(stream::iter).boxed(), end)))
     }
 

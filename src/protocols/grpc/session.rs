@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use ringfence_core::{Claim, limits::RENEWALS_MAX, query::Sessions};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 use ringfence_proto::v1::{self, session_server};
-use ringfence_service::{Service, ServiceError, Until, writes::CloseSession};
+use ringfence_service::{Patience, Service, ServiceError, Until, writes::CloseSession};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -54,12 +54,13 @@ impl session_server::Session for Frontend {
     async fn renew(&self, request: Request<Streaming<v1::SessionRenewRequest>>) -> Reply<Self::RenewStream> {
         let (sender, receiver) = mpsc::channel(RENEW_BUFFER);
         let (service, asked) = (self.service.clone(), request.into_inner());
+        let patience = Patience::current();
         tokio::spawn(async move {
             let ended = tokio::select! {
                 biased;
                 () = sender.closed() => return,
                 () = service.stopping() => Some(stopping()),
-                ended = renewals(&service, asked, &sender) => ended,
+                ended = patience.scope(renewals(&service, asked, &sender)) => ended,
             };
             if let Some(status) = ended {
                 let _ = sender.try_send(Err(status));

@@ -1,8 +1,11 @@
 //! The result of a batch, and the transaction that commits it.
 
 use bytes::Bytes;
-use ringfence_core::{Compare, Op, OpReply, Relation, Span, State, Target, Txn, TxnReply, limits::TXN_OPS_MAX};
+use ringfence_core::{
+    Compare, Op, OpReply, Put, PutEnd, Relation, Span, State, Target, Txn, TxnReply, limits::TXN_OPS_MAX,
+};
 use ringfence_service::{
+    Patience,
     authorization::{Guarded, Need},
     upkeep,
 };
@@ -31,6 +34,16 @@ impl Draft {
 
     pub fn has(&self, kind: Kind) -> bool {
         self.outcomes.iter().any(|outcome| outcome.kind == kind)
+    }
+
+    /// How long the jobs wait on a member that is cut off: less, if they renew a short lease.
+    pub fn patience(&self) -> Patience {
+        let ttls_ms = self.ops.iter().filter_map(|op| match op {
+            Op::End(end) => end.after_ms,
+            Op::Put(Put { end: PutEnd::AfterMs(ttl_ms), anew: false, .. }) => Some(*ttl_ms),
+            _ => None,
+        });
+        ttls_ms.fold(Patience::default(), Patience::for_lease)
     }
 
     /// Whether every changed key was absent, as when a client takes a free lock.

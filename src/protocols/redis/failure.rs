@@ -19,6 +19,12 @@ pub enum Failure {
     Close,
 }
 
+impl Failure {
+    pub fn is_loading(&self) -> bool {
+        matches!(self, Self::Refused(Error(text)) if text.starts_with("LOADING "))
+    }
+}
+
 /// The error for a member that can't serve now. Most clients retry after this error. Jedis and
 /// go-redis recognize it by its first words, so those words must not change.
 pub fn loading(why: impl std::fmt::Display) -> Error {

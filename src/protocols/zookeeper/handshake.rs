@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, Bytes};
 use ringfence_core::{Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, tree::NodeCount};
-use ringfence_service::{Service, ServiceError, proposer::wall_ms, writes::random_session_id};
+use ringfence_service::{Patience, Service, ServiceError, proposer::wall_ms, writes::random_session_id};
 use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, peek_frame};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
@@ -137,7 +137,9 @@ async fn admit(
         Duration::from_millis(asked_ms.max(frontend.settings.timeout_ms_min).min(frontend.settings.timeout_ms_max));
     let accepts_read_only = request.read_only == Some(true);
     let patience = if accepts_read_only { READ_ONLY_AFTER.min(ttl / 4) } else { ttl / 3 };
-    let read_only = !matches!(timeout(patience, service.catch_up()).await, Ok(Ok(())));
+    // A client that returns has already spent a part of its timeout, and knows other members.
+    let when_cut_off = if request.session == 0 { Patience::default() } else { Patience::NONE };
+    let read_only = !matches!(timeout(patience, when_cut_off.scope(service.catch_up())).await, Ok(Ok(())));
     let mut client = Client {
         connection: rand::random_range(1..=u64::MAX),
         session: if request.session == 0 { random_session_id() } else { SessionId(request.session.cast_unsigned()) },

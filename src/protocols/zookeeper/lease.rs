@@ -12,13 +12,24 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use ringfence_service::Service;
+use ringfence_service::{Patience, Service};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::client::{Client, Closed};
 
 /// The pause before retrying a renewal that got no answer.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// A healthy cluster gathers and commits a renewal in less time.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+/// A member notices a lost majority within about this time.
+const NOTICED_AFTER: Duration = Duration::from_secs(1);
+
+/// How long a connection outlasts the lack of a leader. Curator gives its locks up when its
+/// connection closes, so the connection waits for as long as a renewal may.
+pub fn patience(timeout: Duration) -> Patience {
+    Patience::Exactly((timeout / 3).saturating_sub(NOTICED_AFTER))
+}
 
 pub struct Lease {
     service: Service,
@@ -28,6 +39,7 @@ pub struct Lease {
     /// The client has sent a message since the last renewal started.
     pub heard: bool,
     renewal: Option<BoxFuture<'static, Result<Instant, Closed>>>,
+    renewal_began: Instant,
     alarm: Instant,
     timer: Pin<Box<Sleep>>,
 }
@@ -35,13 +47,28 @@ pub struct Lease {
 impl Lease {
     pub fn new(service: Service, client: Arc<Client>, renewed: Instant) -> Self {
         let alarm = renewed + client.timeout;
-        Self { service, client, renewed, heard: false, renewal: None, alarm, timer: Box::pin(sleep_until(alarm)) }
+        Self {
+            service,
+            client,
+            renewed,
+            heard: false,
+            renewal: None,
+            renewal_began: renewed,
+            alarm,
+            timer: Box::pin(sleep_until(alarm)),
+        }
     }
 
     /// Whether a ping may be answered now. After the answer, the client trusts its session for two
     /// thirds of the timeout, so the answer must wait while a renewal is in flight.
     pub fn is_fresh(&self) -> bool {
         self.renewal.is_none()
+    }
+
+    /// Whether all other messages must wait too. Each prolongs the client's trust in its session,
+    /// which the other members may end while this one is cut off.
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        self.renewal.is_some() && now >= self.renewal_began + OVERDUE_AFTER
     }
 
     /// Starts and finishes renewals. Fails if the session may be over.
@@ -58,6 +85,7 @@ impl Lease {
             let alarm = if self.heard && self.renewal.is_none() { due } else { end };
             if now >= alarm {
                 (self.heard, self.renewal) = (false, Some(self.renew()));
+                self.renewal_began = now;
                 continue;
             }
             if alarm != self.alarm {

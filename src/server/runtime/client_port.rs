@@ -33,7 +33,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
         let ongoing = measured::Ongoing::call(callers.anonymous(), &mut request);
         let request = identify(&callers, request);
         let is_etcd = ringfence_etcd::transport::is_served(request.uri().path());
-        let interest = ringfence_service::Interest::lasting(transport::timeout_of(request.headers()));
+        let interest = transport::interest_of(request.headers());
         let answer = interest.scope(if is_etcd { etcd(request) } else { native(request) });
         answer.map(|answer| ongoing.answered(transport::deliver(answer)))
     };

@@ -125,6 +125,7 @@ impl Driver {
     }
 
     fn carry_out(&self, own: &Own, before: &Decisions, decisions: &Decisions) {
+        self.eligibility.time_outage(decisions.contact == Contact::Lost || decisions.isolation.is_some());
         if decisions.contact != before.contact {
             log_contact(decisions.contact);
             self.eligibility.set_contact(decisions.contact);

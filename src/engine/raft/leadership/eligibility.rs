@@ -7,6 +7,7 @@
 use std::{
     pin::pin,
     sync::{Arc, atomic::AtomicBool},
+    time::{Duration, Instant},
 };
 
 use futures::future::select;
@@ -34,6 +35,8 @@ pub struct Eligibility {
     pub stops_clock: AtomicBool,
     contact: Mutex<Contact>,
     contact_changed: Notify,
+    /// When this member was cut off, or its disk began to stall.
+    outage_began: Mutex<Option<Instant>>,
     /// Whether elections wait for [`Eligibility::allow_elections`]. The lock is held while enabling
     /// or disabling raft's elections, so that an outdated decision can't overwrite a newer one.
     postponed: Mutex<bool>,
@@ -42,8 +45,8 @@ pub struct Eligibility {
 impl Eligibility {
     pub fn new(raft: Raft, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
         let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
-        let (heard, stops_clock, contact, contact_changed) = Default::default();
-        Self { raft, free_space, stall, heard, table, stops_clock, contact, contact_changed, postponed }
+        let (heard, stops_clock, contact, contact_changed, outage_began) = Default::default();
+        Self { raft, free_space, stall, heard, table, stops_clock, contact, contact_changed, outage_began, postponed }
     }
 
     pub fn disk(&self) -> Disk {
@@ -74,6 +77,17 @@ impl Eligibility {
             }
             changed.await;
         }
+    }
+
+    /// Notes the beginning or the end of an outage.
+    pub fn time_outage(&self, is_cut_off: bool) {
+        let mut began = self.outage_began.lock();
+        *began = (is_cut_off || self.stall.is_stalled()).then(|| began.unwrap_or_else(Instant::now));
+    }
+
+    /// The length of the present outage; zero without one.
+    pub fn outage_lasted(&self) -> Duration {
+        self.outage_began.lock().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
     /// Publishes the policy's judgement of this leader's contact.

@@ -21,7 +21,8 @@ pub struct Timeouts {
     /// The pause between two measurements of a link, and the longest timeout of a ping.
     pub measure: Duration,
     /// A follower is cut off once it has seemed so for this long. Less isn't enough, because the
-    /// other voters may not have noticed the leader's silence yet.
+    /// other voters may not have noticed the leader's silence yet. Patient requests wait as long
+    /// on a leader that has lost its majority, and for a stalled disk.
     pub cut_off: Duration,
     /// Requests wait this long for an election.
     pub electing: Duration,

@@ -9,8 +9,8 @@ use openraft::{
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{
-    Admin, AdminDone, AdminError, Consensus, ForwardError, Leadership, Member, Membership, NodeStatus, Placement,
-    ProposeError, Proposed, ReadIndexError,
+    Admin, AdminDone, AdminError, Consensus, ForwardError, Leadership, Member, Membership, NodeStatus, Outage,
+    Placement, ProposeError, Proposed, ReadIndexError,
 };
 use ringfence_core::{Entry, Refusal, Reply, Request};
 use ringfence_proto::{
@@ -22,6 +22,7 @@ use super::Node;
 use crate::{
     admin::Administrator,
     handle::{matched, peer_address},
+    leadership::timeouts::Timeouts,
     membership::{participation::Stage, unsafe_founding},
     network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
     runtime::Runtime,
@@ -47,7 +48,7 @@ impl Consensus for Node {
             ProposeError::Stopped
         })?;
         let proposal = Proposal { placements, ..proposal };
-        match self.by_quorum(proposal.bytes.len(), self.parts.raft.client_write(proposal)).await {
+        match self.by_quorum(proposal.bytes.len(), self.parts.raft.client_write(proposal), self.given_up()).await {
             Some(Ok(ClientWriteResponse { log_id, data: replies, .. })) => {
                 Ok(Proposed { index: log_id.index, term: log_id.leader_id.term, replies })
             }
@@ -68,7 +69,8 @@ impl Consensus for Node {
         };
         #[cfg(madsim)]
         let began = tokio::time::Instant::now();
-        let index = self.by_quorum(0, confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
+        let index =
+            self.by_quorum(0, confirmed, self.parts.eligibility.cut_off()).await.ok_or(ReadIndexError::NoQuorum)??;
         #[cfg(madsim)]
         ringfence_probes::hooks::confirmed(index, began.elapsed());
         self.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
@@ -136,6 +138,20 @@ impl Consensus for Node {
 
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
         self.parts.eligibility.until(|| Some(self.leadership()).filter(|now| now != seen)).await
+    }
+
+    fn outage(&self) -> Outage {
+        let eligibility = &self.parts.eligibility;
+        let doubt = match eligibility.heard.usable(None).1 {
+            _ if self.is_apart() || self.differs() || eligibility.disk().is_full => return Outage::LASTING,
+            Some(Isolation::Removed) => return Outage::LASTING,
+            // This follower has doubted before it called itself cut off.
+            Some(Isolation::Unheard | Isolation::Unreachable(_)) => Duration::ZERO,
+            Some(Isolation::InMinorityWith(_)) | None => Timeouts::new(self.parts.settings.silence_max()).cut_off,
+        };
+        #[cfg(madsim)]
+        ringfence_probes::plant!(HiccupFailsCallers => let doubt = Duration::ZERO);
+        Outage { lasted: eligibility.outage_lasted(), doubt }
     }
 
     fn commits_stall(&self) -> bool {
@@ -247,13 +263,29 @@ impl Membership for Node {
 }
 
 impl Node {
-    /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or as soon as this
-    /// node learns that it has lost its quorum.
-    async fn by_quorum<T>(&self, bytes: usize, call: impl Future<Output = T> + Send) -> Option<T> {
+    /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or once `lost` resolves.
+    async fn by_quorum<T>(
+        &self,
+        bytes: usize,
+        call: impl Future<Output = T> + Send,
+        lost: impl Future<Output = ()> + Send,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             answered = Runtime::timeout(self.parts.settings.quorum_timeout + transfer_time(bytes), call) => answered.ok(),
-            () = self.parts.eligibility.cut_off() => None,
+            () = lost => None,
+        }
+    }
+
+    /// Waits until this leader has lacked its majority for longer than a hiccup lasts.
+    async fn given_up(&self) {
+        loop {
+            self.parts.eligibility.cut_off().await;
+            let Outage { lasted, doubt } = self.outage();
+            if lasted >= doubt {
+                return;
+            }
+            Runtime::sleep(doubt - lasted).await;
         }
     }
 

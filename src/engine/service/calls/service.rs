@@ -27,7 +27,7 @@ use crate::{
     },
     errors::{Result, ServiceError},
     member::{Header, Leaving, Member},
-    proposer::Renewed,
+    proposer::{Patience, Renewed},
     telemetry::trace::{self, Trace, TraceSpan},
     watch::{Begin, Filter, Mailbox, Outbox, Watching},
 };
@@ -353,16 +353,17 @@ impl Service {
         self.member().taking_part().await
     }
 
-    /// Resolves when this member stops or has lost its quorum. Streams of changes must end then.
+    /// Resolves when this member stops, or has lacked its quorum beyond the patience of the call
+    /// that runs now. Streams of changes must end then.
     pub fn leaving(&self) -> BoxFuture<'static, Leaving> {
-        self.leaving_after(Duration::ZERO)
+        self.leaving_after(Patience::current(), Duration::ZERO)
     }
 
-    /// Like [`Service::leaving`], but sits out a loss of the quorum that is shorter than
-    /// `patience`. Use it for clients that may never reopen a stream.
-    pub fn leaving_after(&self, patience: Duration) -> BoxFuture<'static, Leaving> {
+    /// Like [`Service::leaving`], but with this patience. Clients that may never reopen a stream
+    /// also sit out a lasting outage, for `at_least`.
+    pub fn leaving_after(&self, patience: Patience, at_least: Duration) -> BoxFuture<'static, Leaving> {
         let shared = self.shared.clone();
-        Box::pin(async move { shared.member.leaving_after(patience).await })
+        Box::pin(async move { shared.member.leaving_after(patience, at_least).await })
     }
 
     pub fn is_stopping(&self) -> bool {

@@ -22,6 +22,7 @@ use crate::{
     calls::service::{Freshness, Service},
     errors::ServiceError,
     limits::{ADMIN_TIMEOUT, STATUS_TIMEOUT},
+    proposer::Patience,
 };
 
 /// How long to keep retrying a membership change. Only attempts that certainly had no effect are
@@ -74,6 +75,12 @@ impl Members {
         }
         let status = self.node.status();
         seen.cut_off || status.disk_full || status.disk_stalled || !self.account.readiness.is_caught_up()
+    }
+
+    /// Whether this member has been [leaderless](Self::is_leaderless) beyond this patience, or ever
+    /// since its start.
+    pub fn is_leaderless_beyond(&self, patience: Patience) -> bool {
+        self.is_leaderless() && (patience.left(self.node.outage()).is_none() || !self.account.readiness.is_caught_up())
     }
 
     /// Checks that this member is [ready](crate::cluster::readiness).

@@ -24,7 +24,7 @@ use crate::{
     },
     errors::{Result, ServiceError},
     member::Header,
-    proposer::{Interest, Renewed},
+    proposer::{Interest, Patience, Renewed},
     reader::in_turn,
 };
 
@@ -73,7 +73,9 @@ impl Service {
     /// # Errors
     /// As [`Service::write`]. A call that contradicts its hold is refused as invalid.
     pub fn hold(&self, call: HoldCall) -> BoxFuture<'_, Result<(Token, HoldState)>> {
-        Box::pin(async move {
+        let ttl_ms = self.member().replica.state().1.session_ref(call.session.id).map(|session| session.ttl_ms);
+        let patience = Patience::current().for_lease(ttl_ms.unwrap_or(call.session.ttl_ms));
+        Box::pin(patience.scope(async move {
             let arrived = Instant::now();
             match call.token {
                 #[cfg(madsim)]
@@ -81,7 +83,7 @@ impl Service {
                 Some(token) => Ok((token, self.keep_claim(&call, token, arrived).await?)),
                 None => self.queue_holder(&call, arrived).await,
             }
-        })
+        }))
     }
 
     /// Renews sessions like [`Service::renew`], and lists each one's claims in the state of the

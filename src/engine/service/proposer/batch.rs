@@ -3,16 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use ringfence_consensus::{ForwardError, Placement, ProposeError};
+use ringfence_consensus::{ForwardError, Outage, Placement, ProposeError};
 use ringfence_core::Entry;
 use ringfence_metrics::{ENTRY_COMMIT, ENTRY_REQUESTS};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     clock::{Clock, wall_ms},
     errors::WriteError,
     group::{Group, Replies},
     inner::Inner,
+    patience::{PATIENCE, Patience},
     queueing::{lanes::Kind, queue::Queue},
 };
 use crate::telemetry::{
@@ -53,19 +54,45 @@ pub(super) async fn carry(inner: &Inner, kind: Kind, way: &Way, batch: Vec<Group
     is_done
 }
 
-/// Follows the leadership while a forwarded batch waits. Once another member leads, the groups that
-/// are safe to resend go to that one, because the former leader may be frozen. Returns when this
-/// member is cut off, so that no answer can reach it.
+/// Follows the leadership while a batch waits. Once another member leads, the forwarded groups that
+/// are safe to resend go to that one, because the former leader may be frozen. Returns when no
+/// answer to a forwarded batch can be expected. Raft itself ends the wait of a leader's own batch.
 async fn outlast(inner: &Inner, kind: Kind, way: &Way, batch: &Mutex<Vec<Group>>) {
-    let Way::There(asked) = *way else { return std::future::pending().await };
-    inner.consensus.until(|now| now.cut_off || now.leader.is_some_and(|leader| leader != asked)).await;
-    if !inner.consensus.get().is_some_and(|node| node.leadership().cut_off) {
-        let now = Instant::now();
-        let is_safe = |group: &&mut Group| group.repeatable && group.deadline > now;
-        let again = batch.lock().iter_mut().filter(is_safe).map(Group::take_for_resending).collect();
-        inner.lanes.of(kind).put_back(again);
-        inner.consensus.until(|now| now.cut_off).await;
+    let Some(node) = inner.consensus.get() else { return std::future::pending().await };
+    loop {
+        let seen = node.leadership();
+        let outage = seen.cut_off.then(|| node.outage());
+        let doubt = outage.and_then(|outage| Patience::default().left(outage));
+        match *way {
+            Way::There(_) if seen.cut_off && doubt.is_none() => return,
+            Way::There(asked) if seen.leader.is_some_and(|leader| leader != asked) => {
+                let now = Instant::now();
+                let is_safe = |group: &&mut Group| group.repeatable && group.deadline > now;
+                let again = batch.lock().iter_mut().filter(is_safe).map(Group::take_from_flight).collect();
+                inner.lanes.of(kind).put_back(again);
+            }
+            _ => {}
+        }
+        let shortest = outage.and_then(|outage| dismiss_impatient(&mut batch.lock(), outage));
+        let changed = node.leadership_changed(&seen);
+        let _ = match shortest.into_iter().chain(doubt).min() {
+            Some(time) => timeout(time, changed).await,
+            None => Ok(changed.await),
+        };
     }
+}
+
+/// Answers the callers in flight whose patience has ended. Returns the shortest of the others'.
+fn dismiss_impatient(batch: &mut [Group], outage: Outage) -> Option<Duration> {
+    let waiting = batch.iter_mut().filter(|group| !group.answer.is_closed());
+    let left = waiting.filter_map(|group| {
+        let left = group.interest.patience.left(outage);
+        if left.is_none() {
+            group.take_from_flight().answer(Err(WriteError::Unknown));
+        }
+        left
+    });
+    left.min()
 }
 
 async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
@@ -107,7 +134,7 @@ async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
         }
         Way::There(leader) => {
             let last = batch.lock().iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
-            let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
+            let left = last.saturating_duration_since(Instant::now()).clamp(FORWARD_TIME_MIN, PATIENCE);
             #[cfg(madsim)]
             ringfence_probes::plant!(ForwardedTwice => let left = left / 8);
             #[cfg(madsim)]
@@ -154,7 +181,7 @@ fn place(batch: &[Group]) -> Vec<Placement> {
 #[allow(clippy::useless_conversion, reason = "the simulation has only one type of instant")]
 fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, way: slow::Way) {
     for group in batch {
-        let queue = super::group::PATIENCE.saturating_sub(group.deadline - left);
+        let queue = left.saturating_duration_since(group.arrived);
         inner.slow.write(&group.requests, queue, commit, way);
         for span in &group.spans {
             match way {

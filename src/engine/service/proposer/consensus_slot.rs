@@ -4,7 +4,10 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
-use ringfence_consensus::{Consensus, Leadership};
+use ringfence_consensus::{Consensus, Leadership, Outage};
+use tokio::time::{sleep, timeout};
+
+use super::patience::Patience;
 
 /// The slot is empty before the node starts and after it stops. Clones share one slot.
 /// The reference is weak, because the node owns the replica, whose observers hold this slot.
@@ -27,10 +30,27 @@ impl ConsensusSlot {
         }
     }
 
-    /// Resolves while the disk holds entries up. Never returns if the slot is empty.
+    /// Describes this member's outage. An empty slot has a lasting one.
+    pub(crate) fn outage(&self) -> Outage {
+        self.get().map_or(Outage::LASTING, |node| node.outage())
+    }
+
+    /// Waits until this member isn't cut off. Returns false if the patience ends first. Cancel
+    /// safe.
+    pub(crate) async fn sit_out(&self, patience: Patience) -> bool {
+        let Some(left) = patience.left(self.outage()) else { return false };
+        timeout(left, self.until(|now| !now.cut_off)).await.is_ok()
+    }
+
+    /// Resolves once the disk has held entries up beyond the running call's patience. Never returns
+    /// if the slot is empty.
     pub async fn held_up(&self) {
         let Some(node) = self.get() else { return std::future::pending().await };
-        node.held_up().await;
+        loop {
+            node.held_up().await;
+            let Some(left) = Patience::current().left(node.outage()) else { return };
+            sleep(left).await;
+        }
     }
 
     pub fn set(&self, consensus: &Arc<dyn Consensus>) {

@@ -8,7 +8,7 @@
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use ringfence_consensus::{Consensus, Leadership, Ticket};
+use ringfence_consensus::{Consensus, Leadership, Outage, Ticket};
 use ringfence_core::Request;
 use ringfence_metrics::WRITE_QUEUE;
 use tokio::{
@@ -19,8 +19,9 @@ use tokio::{
 use super::{
     batch::{Way, answer_all, carry},
     errors::WriteError,
-    group::{Group, Origin, PATIENCE, Replies, Size},
+    group::{Group, Origin, Replies, Size},
     inner::Inner,
+    patience::Patience,
     queueing::{lanes::Kind, queue::Queue},
 };
 use crate::{
@@ -53,7 +54,7 @@ pub(super) async fn submit(
     }
     let kind = Kind::of(&requests, &inner.replica);
     let (answer, receiver) = tokio::sync::oneshot::channel();
-    let group = Group { spans, ticket, ..Group::new(requests, origin, PATIENCE, answer) };
+    let group = Group { spans, ticket, ..Group::new(requests, origin, Patience::current().in_total(), answer) };
     for refused in inner.lanes.of(kind).push(group) {
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
@@ -114,7 +115,7 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
         let has_room = in_flight.requests < WINDOW.requests && in_flight.bytes < WINDOW.bytes;
         let wake_at = match way(inner, seen) {
             _ if queue.is_empty() => None,
-            None => refuse_without_leader(queue, seen, now),
+            None => refuse_without_leader(queue, seen, seen.cut_off.then(|| inner.consensus.outage()), now),
             Some(_) if !has_room || (is_silent && !is_full) => None,
             Some(way) => {
                 let paced = pace.next_at(unanswered.len(), now).filter(|_| !is_full);
@@ -159,12 +160,14 @@ fn way(inner: &Inner, seen: &Leadership) -> Option<Way> {
     }
 }
 
-/// Fails the writes that shouldn't wait for a leader, and returns the next deadline of the others.
-/// The senders of forwarded writes must find the new leader, and a member that is cut off won't.
-fn refuse_without_leader(queue: &Queue, seen: &Leadership, now: Instant) -> Option<Instant> {
-    let is_over = |group: &Group| group.deadline <= now || (!seen.is_me && (group.is_forwarded() || seen.cut_off));
+/// Fails the writes that shouldn't wait for a leader, and returns when to look at the others again.
+/// The senders of forwarded writes must find the new leader themselves.
+fn refuse_without_leader(queue: &Queue, seen: &Leadership, outage: Option<Outage>, now: Instant) -> Option<Instant> {
+    let gives_up = |group: &Group| outage.is_some_and(|outage| group.interest.patience.left(outage).is_none());
+    let is_over = |group: &Group| group.deadline <= now || (!seen.is_me && (group.is_forwarded() || gives_up(group)));
     answer_all(queue.take_where(is_over), &WriteError::NoLeader);
-    queue.next_deadline()
+    // An impatient write wakes nobody if it queues behind patient ones.
+    queue.next_deadline().map(|deadline| if outage.is_some() { deadline.min(now + BACK_OFF) } else { deadline })
 }
 
 /// Takes the next batch. Groups that have timed out or were abandoned get an error. So do groups
@@ -186,9 +189,7 @@ fn gather(inner: &Inner, kind: Kind, way: &Way) -> Vec<Group> {
                 if group.interest.is_past_deadline(now) { WriteError::PastDeadline } else { WriteError::Delayed };
             group.answer(Err(error));
         } else {
-            // Derive the time in the queue from the deadline, which is the arrival time plus
-            // `PATIENCE`.
-            waited.took(PATIENCE.saturating_sub(group.deadline - now));
+            waited.took(now.saturating_duration_since(group.arrived));
             batch.push(group);
         }
     }

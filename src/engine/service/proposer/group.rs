@@ -13,9 +13,6 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{errors::WriteError, interest::Interest, pauses::Pauses};
 use crate::telemetry::trace::TraceSpan;
 
-/// How long a write waits for a leader. It is long enough for several elections.
-pub const PATIENCE: Duration = Duration::from_secs(5);
-
 /// The sender of a group of writes. Each origin has its own sub-queue, called a *line*.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
@@ -79,6 +76,7 @@ pub struct Group {
     /// An earlier attempt may have been applied, so the caller must not be told that nothing was
     /// done.
     pub maybe_done: bool,
+    pub arrived: Instant,
     /// When the proposer stops waiting for a leader.
     pub deadline: Instant,
     /// Says whether the caller still wants the writes.
@@ -98,13 +96,15 @@ impl Group {
         patience: Duration,
         answer: oneshot::Sender<Result<Replies, WriteError>>,
     ) -> Self {
+        let arrived = Instant::now();
         Self {
             bytes: requests.iter().map(weight).sum(),
             repeatable: origin != Origin::Members && requests.iter().all(repeatable),
             requests,
             origin,
             maybe_done: false,
-            deadline: Instant::now() + patience,
+            arrived,
+            deadline: arrived + patience,
             interest: Interest::current(),
             spans: Vec::new(),
             ticket: None,
@@ -127,7 +127,7 @@ impl Group {
 
     /// Takes a group out of a batch in flight. A copy without a caller keeps its place, so that the
     /// batch's replies still match the other groups.
-    pub fn take_for_resending(&mut self) -> Self {
+    pub fn take_from_flight(&mut self) -> Self {
         let copy = Self::new(self.requests.clone(), self.origin.clone(), Duration::ZERO, oneshot::channel().0);
         Self { maybe_done: true, ..std::mem::replace(self, Self { repeatable: false, ..copy }) }
     }

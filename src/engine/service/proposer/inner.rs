@@ -20,7 +20,7 @@ pub(crate) struct Inner {
     pub consensus: ConsensusSlot,
     pub acknowledged: Arc<Acknowledged>,
     pub lanes: Lanes,
-    pub pauses: Pauses,
+    pub pauses: Arc<Pauses>,
     /// The clock for the current term, if this node is the leader.
     pub clock: RwLock<Option<Arc<Clock>>>,
     pub clock_started: Notify,

@@ -1,4 +1,4 @@
-//! Tells the proposer how long a caller wants its writes.
+//! Tells the proposer how long a caller wants its writes, and how patient that caller is.
 //!
 //! A caller that has given up may have retried at another member and moved on, so its write could
 //! undo later work. The transport wraps each call in an [`Interest`], which all writes of that call
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::pauses::Pauses;
+use super::{patience::Patience, pauses::Pauses};
 
 tokio::task_local! {
     static CURRENT: Interest;
@@ -24,12 +24,32 @@ pub struct Interest {
     timeout: Option<(Instant, Duration)>,
     /// For a write in a task of its own: lives as long as the call.
     call: Option<Weak<()>>,
+    pub(super) patience: Patience,
+}
+
+impl Patience {
+    /// The patience of the running call.
+    pub fn current() -> Self {
+        CURRENT.try_with(|interest| interest.patience).unwrap_or_default()
+    }
+
+    /// Runs `work`, whose reads, writes and waits have this patience. It keeps the running call's
+    /// timeout.
+    pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        Interest::current().with_patience(self).scope(work)
+    }
 }
 
 impl Interest {
     /// The interest of a call that was just read, and has this timeout.
     pub fn lasting(timeout: Option<Duration>) -> Self {
-        Self { timeout: timeout.map(|timeout| (Instant::now(), timeout)), call: None }
+        Self { timeout: timeout.map(|timeout| (Instant::now(), timeout)), ..Self::default() }
+    }
+
+    /// Replaces the default patience.
+    #[must_use]
+    pub fn with_patience(self, patience: Patience) -> Self {
+        Self { patience, ..self }
     }
 
     /// Runs `work`, whose writes are proposed only while the interest lasts.

@@ -27,6 +27,9 @@ mod leader;
 mod mistakes;
 #[cfg(test)]
 mod model_tests;
+mod patience;
+#[cfg(test)]
+mod patience_tests;
 mod pauses;
 pub mod queueing;
 mod renewals;
@@ -44,20 +47,20 @@ use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-pub(crate) use self::acknowledged::Acknowledged;
+pub(crate) use self::{acknowledged::Acknowledged, pauses::Pauses};
 pub use self::{
     clock::wall_ms,
     consensus_slot::ConsensusSlot,
     errors::WriteError,
-    group::{PATIENCE, Replies},
+    group::Replies,
     interest::Interest,
+    patience::{PATIENCE, Patience},
     renewals::Renewed,
 };
 use self::{
     dispatch::submit,
     group::Origin,
     inner::Inner,
-    pauses::Pauses,
     queueing::{lanes::Lanes, quota::Quota},
     renewals::Renewals,
 };
@@ -88,7 +91,7 @@ impl Proposer {
                 consensus: ConsensusSlot::default(),
                 acknowledged: Arc::default(),
                 lanes: Lanes::default(),
-                pauses: Pauses::default(),
+                pauses: Arc::default(),
                 clock: RwLock::default(),
                 clock_started: Notify::new(),
                 history_bytes_max,
@@ -184,7 +187,7 @@ impl Proposer {
         if self.inner.stopping.is_stopping() {
             return Err(WriteError::Stopping);
         }
-        self.renewals.renew(ids, rules).await
+        self.renewals.renew(&self.inner, ids, rules).await
     }
 
     /// Sends the queued renewals now, instead of at the end of their window.

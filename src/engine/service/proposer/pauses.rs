@@ -41,6 +41,12 @@ impl Pauses {
         self.last().is_some_and(|(_, end)| end.elapsed() < time)
     }
 
+    /// The time since `began`, without the last pause.
+    pub fn ran_since(&self, began: Instant) -> Duration {
+        let paused = self.last().map(|(start, end)| end.saturating_duration_since(start.max(began)));
+        began.elapsed().saturating_sub(paused.unwrap_or_default())
+    }
+
     /// Just after a pause, returns when the connections will have read their cancellations.
     pub fn catch_up_end(&self) -> Option<Instant> {
         self.last().map(|(_, end)| end + CATCH_UP).filter(|end| Instant::now() < *end)

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{WriteError, dispatch::submit, group::Origin, inner::Inner};
+use super::{PATIENCE, Patience, WriteError, dispatch::submit, group::Origin, inner::Inner};
 
 /// The minimum batching window. A shorter window would batch almost nothing.
 const WINDOW_MS_MIN: u64 = 20;
@@ -41,11 +41,13 @@ const UNDER_WAY_MAX: usize = 4;
 /// if the session isn't alive.
 pub type Renewed = Vec<Option<u64>>;
 
+type Outcome = Result<Result<Renewed, Refusal>, WriteError>;
+
 struct Renewal {
     ids: Vec<SessionId>,
     /// The revision of the access rules that allowed the renewal.
     rules: u64,
-    answer: oneshot::Sender<Result<Result<Renewed, Refusal>, WriteError>>,
+    answer: oneshot::Sender<Outcome>,
 }
 
 #[derive(Default)]
@@ -65,8 +67,24 @@ pub(super) struct Renewals {
 }
 
 impl Renewals {
-    /// Queues a renewal and waits for its result; see [`super::Proposer::renew`].
-    pub(super) async fn renew(&self, ids: Vec<SessionId>, rules: u64) -> Result<Result<Renewed, Refusal>, WriteError> {
+    /// Renews sessions; see [`super::Proposer::renew`]. A batch has callers of any patience, so it
+    /// fails as soon as the member is cut off, and the patient callers join a later one.
+    pub(super) async fn renew(&self, inner: &Inner, ids: Vec<SessionId>, rules: u64) -> Outcome {
+        let began = Instant::now();
+        let mut outcome = self.join_batch(ids.clone(), rules, false).await;
+        while matches!(outcome, Err(WriteError::NoLeader | WriteError::Unknown)) && began.elapsed() < PATIENCE {
+            if inner.stopping.run(inner.consensus.sit_out(patience(inner, &ids))).await != Some(true) {
+                break;
+            }
+            let again = self.join_batch(ids.clone(), rules, true).await;
+            if again.is_ok() || outcome != Err(WriteError::Unknown) {
+                outcome = again;
+            }
+        }
+        outcome
+    }
+
+    async fn join_batch(&self, ids: Vec<SessionId>, rules: u64, is_urgent: bool) -> Outcome {
         let (answer, receiver) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
@@ -77,6 +95,9 @@ impl Renewals {
             waiting.pending.push(Renewal { ids, rules, answer });
         }
         self.arrived.notify_one();
+        if is_urgent {
+            self.hurry();
+        }
         receiver.await.unwrap_or(Err(WriteError::Stopping))
     }
 
@@ -92,6 +113,12 @@ impl Renewals {
             self.hurried.notified().await;
         }
     }
+}
+
+/// The running call's patience, as far as the shortest of these leases allows.
+fn patience(inner: &Inner, ids: &[SessionId]) -> Patience {
+    let (_, state) = inner.replica.state();
+    ids.iter().filter_map(|id| Some(state.session_ref(*id)?.ttl_ms)).fold(Patience::current(), Patience::for_lease)
 }
 
 /// Sends the queued renewals in batches, until the server stops.
@@ -163,7 +190,7 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
         .collect();
     // A caller whose sessions aren't all in `ttls` gets `failure`.
     let (mut ttls, mut failure) = (HashMap::with_capacity(ids.len()), Err(WriteError::Unknown));
-    match submit(inner, requests, Origin::ANONYMOUS, Vec::new(), None).await {
+    match Patience::NONE.scope(submit(inner, requests, Origin::ANONYMOUS, Vec::new(), None)).await {
         Ok(replies) => {
             for (ids, reply) in ids.chunks(tunable("renewal-ids", IDS_PER_REQUEST_MAX)).zip(replies) {
                 match reply {

@@ -397,6 +397,7 @@ async fn a_leader_that_regains_its_quorum_continues_from_its_earlier_stamps() {
     sleep(Duration::from_secs(5)).await;
     let unanswered = cluster.spawn(put("a"));
     settle().await;
+    *cluster.fake.hiccup_began.lock() = Some(Instant::now());
     cluster.fake.lead(CUT_OFF);
     settle().await;
     cluster.fake.lead(ME);

@@ -19,7 +19,7 @@ mod tests;
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use ringfence_consensus::{Consensus, ReadIndexError};
+use ringfence_consensus::{Consensus, Outage, ReadIndexError};
 use ringfence_core::Revision;
 use ringfence_replica::{Replica, Stopping};
 use tokio::{
@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{
     limits::{READS_WAITING_MAX, RETRY_AFTER_MS, pace::Pace},
-    proposer::{Acknowledged, ConsensusSlot, Proposer},
+    proposer::{Acknowledged, ConsensusSlot, Patience, Pauses, Proposer},
     telemetry::slow::SlowLog,
 };
 
@@ -56,6 +56,7 @@ struct Inner {
     stopping: Stopping,
     consensus: ConsensusSlot,
     acknowledged: Arc<Acknowledged>,
+    pauses: Arc<Pauses>,
     rounds: Mutex<Rounds>,
     round_ended: Notify,
     long: LongReads,
@@ -81,6 +82,7 @@ impl Reader {
             stopping: proposer.inner.stopping.clone(),
             consensus: proposer.consensus(),
             acknowledged: proposer.inner.acknowledged.clone(),
+            pauses: proposer.inner.pauses.clone(),
             rounds: Mutex::default(),
             round_ended: Notify::new(),
             long: LongReads::default(),
@@ -102,12 +104,17 @@ impl Reader {
     /// Does the work of [`Reader::linearizable`], without checking the limit on waiting reads.
     async fn confirmed(&self) -> Result<(), ReadError> {
         let (began, unplaced) = (Instant::now(), self.inner.acknowledged.unplaced());
-        let index = self.index().await?;
+        let patience = Patience::current();
+        let index = match self.index().await {
+            Err(ReadError::NoLeader) => Box::pin(self.index_after_outage(patience, began)).await,
+            index => index,
+        }?;
         let confirmed = began.elapsed();
         #[cfg(madsim)]
         ringfence_probes::hooks::indexed(index, confirmed);
-        let left = PATIENCE.saturating_sub(confirmed);
         let is_behind = self.inner.replica.applied() < index;
+        let left =
+            patience.in_total().saturating_sub(if is_behind { self.inner.pauses.ran_since(began) } else { confirmed });
         let applied = self.bounded(left, self.inner.replica.wait_applied(index)).await?;
         self.inner.slow.read(confirmed, if is_behind { began.elapsed() - confirmed } else { Duration::ZERO });
         applied.ok_or_else(|| ReadError::Behind { wanted: index, applied: self.inner.replica.applied() })?;
@@ -115,6 +122,23 @@ impl Reader {
             self.inner.acknowledged.applied(count);
         }
         Ok(())
+    }
+
+    /// A round has reads of any patience, so it fails as soon as the member is cut off. This lets a
+    /// patient read join a later one.
+    async fn index_after_outage(&self, patience: Patience, began: Instant) -> Result<u64, ReadError> {
+        let rounds = async {
+            while self.inner.consensus.sit_out(patience).await {
+                match self.index().await {
+                    Err(ReadError::NoLeader) => {}
+                    index => return index,
+                }
+            }
+            Err(ReadError::NoLeader)
+        };
+        let left = patience.in_total().checked_sub(self.inner.pauses.ran_since(began)).ok_or(ReadError::NoLeader)?;
+        let index = self.inner.stopping.run(timeout(left, rounds)).await.ok_or(ReadError::Stopping)?;
+        index.unwrap_or(Err(ReadError::NoLeader))
     }
 
     /// Waits until this member has applied the writes that it has acknowledged itself. Gives up if
@@ -178,7 +202,7 @@ impl Reader {
             ringfence_probes::hit(ringfence_probes::marks::STALE_READ_WAITED);
             ringfence_probes::plant!(StaleBehindMinRevision => return Ok(()));
         }
-        self.bounded(PATIENCE, self.inner.replica.wait_revision(revision))
+        self.bounded(Patience::current().in_total(), self.inner.replica.wait_revision(revision))
             .await?
             .ok_or_else(|| ReadError::Behind { wanted: revision, applied: self.inner.replica.revision() })?;
         self.own_writes().await
@@ -337,9 +361,16 @@ pub struct QuorumContact {
 
 #[derive(Default)]
 struct Listeners {
-    /// Each listener, with the length of an outage that it sits out.
-    waiting: Vec<(oneshot::Sender<()>, Duration)>,
+    waiting: Vec<Listener>,
     running: bool,
+}
+
+struct Listener {
+    /// Dropping it wakes the listener.
+    lost: oneshot::Sender<()>,
+    patience: Patience,
+    /// The listener sits out failures for this long, even those of a lasting outage.
+    at_least: Duration,
 }
 
 /// The time between two checks while the member isn't known to be cut off.
@@ -354,13 +385,13 @@ impl QuorumContact {
         Self { reader, listeners: Arc::default() }
     }
 
-    /// Resolves once all linearizable reads on this member have failed for `patience`, or the
-    /// server stops. Cancel safe.
-    pub async fn lost(&self, patience: Duration) {
-        let (listener, receiver) = oneshot::channel();
+    /// Resolves once all linearizable reads on this member have failed for `at_least` and beyond
+    /// the patience, or the server stops. Cancel safe.
+    pub async fn lost(&self, patience: Patience, at_least: Duration) {
+        let (lost, receiver) = oneshot::channel();
         let start = {
             let mut listeners = self.listeners.lock();
-            listeners.waiting.push((listener, patience));
+            listeners.waiting.push(Listener { lost, patience, at_least });
             !std::mem::replace(&mut listeners.running, true)
         };
         if start {
@@ -370,25 +401,38 @@ impl QuorumContact {
     }
 
     async fn run(self) {
-        let mut lost_at = None;
+        let Inner { consensus, pauses, stopping, .. } = &*self.reader.inner;
+        let mut lost_at: Option<Instant> = None;
         loop {
-            let cut_off = async {
-                self.reader.inner.consensus.until(|now| now.cut_off).await;
+            let due = async {
+                if lost_at.is_none() {
+                    consensus.until(|now| now.cut_off).await;
+                }
                 sleep(CUT_OFF_GRACE).await;
+            };
+            // Notice each recovery, so that two hiccups don't add up to one outage.
+            let recovered = async {
+                consensus.until(|now| now.cut_off).await;
+                consensus.until(|now| !now.cut_off).await;
             };
             tokio::select! {
                 biased;
-                () = self.reader.inner.stopping.wait() => {}
-                () = cut_off => {}
+                () = stopping.wait() => {}
+                () = due => {}
+                () = recovered => {}
                 () = sleep(CONTACT_CHECK_EVERY) => {}
             }
-            let lost = self.reader.confirmed().await.is_err();
-            lost_at = lost.then(|| lost_at.unwrap_or_else(Instant::now));
-            let is_stopping = self.reader.inner.stopping.is_stopping();
-            let is_over = |patience| is_stopping || lost_at.is_some_and(|at| at.elapsed() >= patience);
+            let began = Instant::now();
+            let is_lost = Patience::NONE.scope(self.reader.confirmed()).await.is_err();
+            lost_at = is_lost.then(|| lost_at.unwrap_or(began));
+            let failed = lost_at.map(|at| pauses.ran_since(at));
+            let Outage { lasted, doubt } = consensus.outage();
+            let outage = Outage { lasted: lasted.max(failed.unwrap_or_default()), doubt };
+            let gives_up = |it: &Listener| {
+                failed >= Some(it.at_least) && outage.lasted >= CUT_OFF_GRACE && it.patience.left(outage).is_none()
+            };
             let mut listeners = self.listeners.lock();
-            // Dropping a sender wakes its listener.
-            listeners.waiting.retain(|(listener, patience)| !listener.is_closed() && !is_over(*patience));
+            listeners.waiting.retain(|it| !it.lost.is_closed() && !stopping.is_stopping() && !gives_up(it));
             if listeners.waiting.is_empty() {
                 listeners.running = false;
                 return;

@@ -5,6 +5,7 @@ import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.Metadata;
+import io.grpc.stub.MetadataUtils;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -41,7 +42,11 @@ final class Link {
 
   private ManagedChannelBuilder<?> builder() {
     String path = target.replace("%", "%25").replace("[", "%5B").replace("]", "%5D");
+    // This client retries by itself, so a member that is cut off should refuse it at once.
+    var impatient = new Metadata();
+    impatient.put(Metadata.Key.of("ringfence-impatient", Metadata.ASCII_STRING_MARSHALLER), "true");
     return Grpc.newChannelBuilder("dns:///" + path, credentials)
+        .intercept(MetadataUtils.newAttachHeadersInterceptor(impatient))
         .overrideAuthority(host.address)
         .proxyDetector(server -> null)
         .disableRetry()

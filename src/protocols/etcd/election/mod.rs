@@ -71,7 +71,7 @@ impl election_server::Election for Frontend {
     type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Reply<Self::ObserveStream> {
-        let service = self.service(&request)?;
+        let (service, _) = self.stream_service(&request)?;
         let ends = self.ends(&request);
         let outbox = service.outbox();
         let observer = Observer::new(service, request.into_inner().name, outbox.clone());

@@ -43,9 +43,9 @@ impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Reply<Responses> {
-        let service = self.service(&request)?;
-        let patience = if needs_leader(&request) || is_go_client(&request) { Duration::ZERO } else { OUTAGE_MAX };
-        let leaving = service.leaving_after(patience);
+        let (service, patience) = self.stream_service(&request)?;
+        let at_least = if needs_leader(&request) || is_go_client(&request) { Duration::ZERO } else { OUTAGE_MAX };
+        let leaving = service.leaving_after(patience, at_least);
         let ends = self.ends(&request);
         // The Go client cancels the application's watches only if the error message is "no leader".
         // After any other message it silently reopens the watches on another member.

@@ -34,7 +34,7 @@ use ringfence_proto::v1::{
     pipelined_answer::Answer, pipelined_call::Call,
 };
 use ringfence_replica::tunable;
-use ringfence_service::{Interest, Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
+use ringfence_service::{Interest, Patience, Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -61,12 +61,13 @@ const MESSAGE_ANSWERS: usize = 256;
 pub struct Pipeline {
     services: Arc<Services>,
     identify: Option<Arc<dyn Fn() -> Service + Send + Sync>>,
+    patience: Patience,
 }
 
 impl Pipeline {
     /// Creates the gRPC service for one caller.
     pub fn new(service: &Service, cluster: Cluster) -> Self {
-        Self { services: Arc::new(Services::new(service.clone(), cluster)), identify: None }
+        Self { services: Arc::new(Services::new(service.clone(), cluster)), identify: None, patience: Patience::NONE }
     }
 
     /// Makes the pipeline identify its caller again for each call.
@@ -113,7 +114,8 @@ impl pipeline_server::Pipeline for Pipeline {
     type OpenStream = Calls;
 
     async fn open(&self, request: Request<Streaming<v1::PipelineRequest>>) -> Reply<Calls> {
-        Ok(Response::new(Calls::new(self.clone(), request.into_inner().boxed())))
+        let pipeline = Self { patience: Patience::current(), ..self.clone() };
+        Ok(Response::new(Calls::new(pipeline, request.into_inner().boxed())))
     }
 }
 
@@ -260,6 +262,7 @@ impl Calls {
             CALLS_MAX.. => Some(overloaded("calls of this stream", RETRY_AFTER_MS)),
             _ => None,
         };
+        let patience = self.pipeline.patience;
         let answered = async move {
             let answer = async {
                 match refused {
@@ -267,11 +270,11 @@ impl Calls {
                     None => services.answer(call).await,
                 }
             };
-            let answer = match Duration::from_millis(timeout_ms.into()) {
-                Duration::ZERO => answer.await,
-                time => timeout(time, Interest::lasting(Some(time)).scope(answer))
-                    .await
-                    .unwrap_or_else(|_| failed(&deadline_exceeded())),
+            let time = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.into()));
+            let answer = Interest::lasting(time).with_patience(patience).scope(answer);
+            let answer = match time {
+                None => answer.await,
+                Some(time) => timeout(time, answer).await.unwrap_or_else(|_| failed(&deadline_exceeded())),
             };
             PipelinedAnswer { id, answer: Some(answer) }
         };

@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use http::HeaderMap;
+use ringfence_service::{Interest, Patience};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -18,6 +19,12 @@ const DIGITS_MAX: usize = 8;
 pub async fn within<T>(time: Option<Duration>, answer: impl Future<Output = T>, refuse: impl FnOnce(Status) -> T) -> T {
     let Some(time) = time else { return answer.await };
     timeout(time, answer).await.unwrap_or_else(|_| refuse(deadline_exceeded()))
+}
+
+/// Reads how long a request's caller waits: in all, and on a member that is cut off.
+pub fn interest(headers: &HeaderMap) -> Interest {
+    let is_impatient = headers.get(ringfence_proto::IMPATIENT).is_some_and(|value| value == "true");
+    Interest::lasting(time(headers)).with_patience(if is_impatient { Patience::NONE } else { Patience::default() })
 }
 
 /// Parses a request's timeout. A malformed timeout means no limit.

@@ -9,7 +9,7 @@ use ringfence_listen::{
     limits::{HANDSHAKE_TIMEOUT, SHORT_SILENCE_MAX},
 };
 use ringfence_replica::Stopping;
-use ringfence_service::Service;
+use ringfence_service::{Patience, Service};
 use tokio::time::timeout;
 
 use crate::{
@@ -46,7 +46,7 @@ pub async fn serve(
     }
     let service = identify(token.as_deref());
     if kind == Kind::Watches {
-        return Frontend { service }.serve_watches(connection).await;
+        return Patience::NONE.scope(Frontend { service }.serve_watches(connection)).await;
     }
     let mut pipeline = Pipeline::new(&service, cluster.asked(service.clone()));
     // The service checks an accepted token at each call. A rejected one may yet become valid, as

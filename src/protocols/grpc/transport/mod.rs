@@ -30,7 +30,7 @@ mod unary;
 #[cfg(not(madsim))]
 pub use calls::{calls, is_unary, kind};
 #[cfg(not(madsim))]
-pub use deadline::time as timeout_of;
+pub use deadline::interest as interest_of;
 #[cfg(not(madsim))]
 pub use delivery::{deliver, deliver_response};
 #[cfg(madsim)]

@@ -144,11 +144,12 @@ struct ResponseStream {
 impl ResponseStream {
     fn new(session: Session) -> Self {
         let service = session.service.clone();
+        let leaving = service.leaving();
         let leaves = Box::pin(async move {
             if service.taking_part().await.is_err() {
                 let _ = timeout(REFUSAL_TIME, service.stopping()).await;
             }
-            service.leaving().await
+            leaving.await
         });
         Self { leaves, session, farewell: None }
     }

@@ -25,7 +25,7 @@ use futures::{
 use ringfence_core::Revision;
 use ringfence_replica::tunable;
 use ringfence_service::{
-    Leaving, Service,
+    Leaving, Patience, Service,
     metrics::{REDIS, REDIS_CONNECTIONS},
 };
 use tokio::{
@@ -208,7 +208,7 @@ impl<'a> Connection<'a> {
     }
 
     fn require_leader(&mut self) -> Result<()> {
-        if !self.shared.members.is_leaderless() {
+        if !self.shared.members.is_leaderless_beyond(Patience::default()) {
             return Ok(());
         }
         // Close after this reply, so that the client reconnects, perhaps to another member.
@@ -322,8 +322,10 @@ impl<'a> Connection<'a> {
         }
         self.pipeline.backlog.has_more = self.pipeline.goes_on() || !self.socket.input.is_empty();
         let results = Box::pin(self.shared.executor.run(tasks, self.written, &mut self.pipeline.backlog)).await;
-        if let Some(Ok(done)) = results.last() {
-            (self.database, self.written) = (done.database, done.revision);
+        match results.last() {
+            Some(Ok(done)) => (self.database, self.written) = (done.database, done.revision),
+            Some(Err(failure)) => self.closes |= failure.is_loading() && self.shared.members.is_leaderless(),
+            None => {}
         }
         results
     }

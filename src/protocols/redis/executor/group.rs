@@ -109,10 +109,10 @@ impl Group<'_> {
         let result = if draft.ops.is_empty() {
             return self.hand_back(tasks.len());
         } else if needs_clock && self.entries.iter().any(|entry| !entry.has_clock) {
-            let waited = self.parts.clock.wait(&service).await;
+            let waited = draft.patience().scope(self.parts.clock.wait(&service)).await;
             waited.map(|()| self.entries.iter_mut().for_each(|entry| entry.has_clock = true))
         } else {
-            self.commit(&service, draft, tasks).await
+            draft.patience().scope(self.commit(&service, draft, tasks)).await
         };
         if let Err(error) = result {
             self.recover(error, tasks).await;

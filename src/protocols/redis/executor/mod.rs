@@ -99,7 +99,7 @@ impl Executor {
                 }
                 continue;
             }
-            let is_current = match self.refresh(&service, &draft, &mut freshness).await {
+            let is_current = match draft.patience().scope(self.refresh(&service, &draft, &mut freshness)).await {
                 Ok(is_current) => is_current,
                 Err(error) => {
                     sleep(pause(&error).ok_or(error)?).await;

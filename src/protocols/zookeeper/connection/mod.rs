@@ -41,7 +41,7 @@ use crate::{
     client::{Client, Closed},
     frontend::Frontend,
     handshake::{self, Admitted},
-    lease::Lease,
+    lease::{self, Lease},
     limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX, REQUEST_BYTES_EXTRA},
     login::{Certificate, Login},
     reads::Answer,
@@ -80,7 +80,9 @@ fn run(
             return socket.finish().await;
         };
         let mut connection = Connection::new(&frontend, &service, &mut socket, admitted, login);
-        let why = poll_fn(|context| connection.turn(context).err().map_or(Poll::Pending, Poll::Ready)).await;
+        let patience = lease::patience(connection.client.timeout);
+        let why =
+            patience.scope(poll_fn(|context| connection.turn(context).err().map_or(Poll::Pending, Poll::Ready))).await;
         connection.report(why);
         let keeps_session = !connection.closes_session && !matches!(why, Closed::SessionGone | Closed::Silent);
         if let Some(renewal) = connection.lease.owed().filter(|_| keeps_session) {
@@ -111,8 +113,8 @@ struct Connection<'a> {
     client: Arc<Client>,
     login: Login,
     lease: Lease,
-    /// Resolves when the member loses its majority or, for a read-only connection, regains it. The
-    /// connection then closes.
+    /// Resolves when the member has lacked its majority for too long or, for a read-only
+    /// connection, regains it. The connection then closes.
     contact: BoxFuture<'a, Closed>,
     queue: Queue,
     /// The xids of unanswered pings, which bypass the queue.
@@ -150,7 +152,10 @@ impl<'a> Connection<'a> {
         let Admitted { client, sequence, seen, renewed } = admitted;
         let contact = match client.read_only {
             true => majority_returns(service).boxed(),
-            false => service.leaving().map(|_| Closed::Unavailable).boxed(),
+            false => service
+                .leaving_after(lease::patience(client.timeout), Duration::ZERO)
+                .map(|_| Closed::Unavailable)
+                .boxed(),
         };
         Self {
             frontend,
@@ -200,7 +205,9 @@ impl<'a> Connection<'a> {
         }
         loop {
             self.collect_group(context)?;
-            self.answer(context)?;
+            if !self.lease.is_overdue(now) {
+                self.answer(context)?;
+            }
             if !self.start_group(context)? {
                 break;
             }

@@ -48,7 +48,7 @@ impl Turns {
     pub fn push_front(&mut self, group: Group) {
         let origin = group.origin.clone();
         let groups = &mut self.line(&group).groups;
-        groups.insert(groups.iter().take_while(|other| other.deadline < group.deadline).count(), group);
+        groups.insert(groups.iter().take_while(|other| other.arrived < group.arrived).count(), group);
         if self.order.front() != Some(&origin) {
             self.order.retain(|other| *other != origin);
             self.order.push_front(origin);

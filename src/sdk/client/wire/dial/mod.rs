@@ -11,6 +11,7 @@ use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, Wrapping, lookup};
 use tokio::task::JoinHandle;
 use tonic::{
     Request, Status,
+    metadata::MetadataValue,
     service::{Interceptor, interceptor::InterceptedService},
     transport::{self, Endpoint},
 };
@@ -22,12 +23,14 @@ pub use tls::TlsOptions;
 /// A gRPC connection that adds the client's credentials to each call.
 pub(crate) type Channel = InterceptedService<transport::Channel, Signature>;
 
-/// Adds the client's token and trace context to a request, if they are set.
+/// Adds the client's token and trace context to a request, if they are set. It also tells the
+/// member that this client retries by itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Signature(Option<Credentials>, Traces);
 
 impl Interceptor for Signature {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert(ringfence_proto::IMPATIENT, MetadataValue::from_static("true"));
         if let Some(authorization) = self.0.as_ref().and_then(Credentials::authorization) {
             request.metadata_mut().insert("authorization", authorization);
         }
