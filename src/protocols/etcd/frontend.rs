@@ -9,7 +9,7 @@ use futures::{
 };
 use ringfence_core::KeyVersion;
 use ringfence_service::{Header, Patience, Service, members::Members};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::{Request, Status};
 
 use crate::{
@@ -86,11 +86,10 @@ impl Frontend {
                 if !needs {
                     std::future::pending::<()>().await;
                 }
-                let mut since = Instant::now();
-                while since.elapsed() < LEADERLESS_MAX {
-                    if !members.is_leaderless() {
-                        since = Instant::now();
-                    }
+                // Count the looks, so that a pause of this process doesn't pass for an outage.
+                let mut lasted = Duration::ZERO;
+                while lasted < LEADERLESS_MAX {
+                    lasted = LOOK_EVERY + if members.is_leaderless() { lasted } else { Duration::ZERO };
                     sleep(LOOK_EVERY).await;
                 }
             };
