@@ -200,6 +200,11 @@ impl Replica {
         action(state, revision)
     }
 
+    /// The index of the last applied entry, if an entry is being applied now. Never blocks.
+    pub fn busy_at(&self) -> Option<u64> {
+        self.observers.is_locked_exclusive().then(|| self.applied())
+    }
+
     /// Index of the last entry that was applied; 0 before the first.
     pub fn applied(&self) -> u64 {
         self.index.load(Ordering::Acquire)

@@ -11,7 +11,8 @@
 //! clock doesn't fall behind under load. It is also half of the shortest TTL, so a pause alone
 //! never expires a session.
 //!
-//! The same task [stops](Clock::set_stopped) the clock while the leader's commits stall.
+//! The same task [stops](Clock::set_stopped) the clock while the leader's commits stall, and while
+//! another thread needs more than [`LATE_MAX`] to apply one entry.
 //!
 //! A leader that doubts its majority stops the clock too, and [resumes](Clock::resume) it if it
 //! still leads that term. So the time in which a stuttering leader serves adds up.

@@ -18,6 +18,7 @@ use tokio::{
 
 use super::{
     batch::{Way, answer_all, carry},
+    cost,
     errors::WriteError,
     group::{Group, Origin, Replies, Size},
     inner::Inner,
@@ -33,7 +34,7 @@ use crate::{
 const BACK_OFF: Duration = Duration::from_millis(25);
 /// A lane sends no further batch while it has this much in flight. That bounds the leader's memory,
 /// and the writes that a renewal may find ahead of it in the log.
-pub const WINDOW: Size = Size { requests: 1024, bytes: 4 << 20 };
+pub const WINDOW: Size = Size { requests: 1024, bytes: 4 << 20, keys: cost::KEYS_MAX };
 
 /// Queues requests for one entry, and waits for their replies.
 pub(super) async fn submit(
@@ -52,9 +53,10 @@ pub(super) async fn submit(
     if requests.is_empty() {
         return Ok(Vec::new());
     }
-    let kind = Kind::of(&requests, &inner.replica);
+    let keys = cost::keys_visited(&requests, &inner.replica);
+    let kind = if keys < cost::KEYS_MAX { Kind::of(&requests, &inner.replica) } else { Kind::Data };
     let (answer, receiver) = tokio::sync::oneshot::channel();
-    let group = Group { spans, ticket, ..Group::new(requests, origin, Patience::current().in_total(), answer) };
+    let group = Group { keys, spans, ticket, ..Group::new(requests, origin, Patience::current().in_total(), answer) };
     for refused in inner.lanes.of(kind).push(group) {
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
@@ -112,11 +114,10 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
         // Writes to a leader that has fallen silent would end with an unknown outcome. In the queue
         // they can still go to the next leader.
         let is_silent = unanswered.front().is_some_and(|oldest| pace.is_overdue(now - oldest.sent));
-        let has_room = in_flight.requests < WINDOW.requests && in_flight.bytes < WINDOW.bytes;
         let wake_at = match way(inner, seen) {
             _ if queue.is_empty() => None,
             None => refuse_without_leader(queue, seen, seen.cut_off.then(|| inner.consensus.outage()), now),
-            Some(_) if !has_room || (is_silent && !is_full) => None,
+            Some(_) if in_flight.fills(WINDOW) || (is_silent && !is_full) => None,
             Some(way) => {
                 let paced = pace.next_at(unanswered.len(), now).filter(|_| !is_full);
                 let wake_at = paced.max(inner.pauses.catch_up_end()).max((retry_at > now).then_some(retry_at));

@@ -32,11 +32,18 @@ impl Origin {
 pub struct Size {
     pub requests: usize,
     pub bytes: usize,
+    /// See [`super::cost`].
+    pub keys: usize,
 }
 
 impl Size {
     pub fn is_within(self, most: Self) -> bool {
-        self.requests <= most.requests && self.bytes <= most.bytes
+        self.requests <= most.requests && self.bytes <= most.bytes && self.keys <= most.keys
+    }
+
+    /// Whether nothing more fits into `most`.
+    pub fn fills(self, most: Self) -> bool {
+        self.requests >= most.requests || self.bytes >= most.bytes || self.keys >= most.keys
     }
 
     /// Combines requests and bytes into one number that says how much of `budget` this size uses.
@@ -50,7 +57,7 @@ impl Add for Size {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { requests: self.requests + other.requests, bytes: self.bytes + other.bytes }
+        Self { requests: self.requests + other.requests, bytes: self.bytes + other.bytes, keys: self.keys + other.keys }
     }
 }
 
@@ -58,7 +65,7 @@ impl Sub for Size {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
-        Self { requests: self.requests - other.requests, bytes: self.bytes - other.bytes }
+        Self { requests: self.requests - other.requests, bytes: self.bytes - other.bytes, keys: self.keys - other.keys }
     }
 }
 
@@ -69,6 +76,8 @@ pub type Replies = Vec<Result<Reply, Refusal>>;
 pub struct Group {
     pub requests: Vec<Request>,
     pub bytes: usize,
+    /// The keys that the requests visit.
+    pub keys: usize,
     /// The sender, which determines the sub-queue that the group waits in.
     pub origin: Origin,
     /// The requests are idempotent, so the proposer retries them after an unknown outcome.
@@ -99,6 +108,7 @@ impl Group {
         let arrived = Instant::now();
         Self {
             bytes: requests.iter().map(weight).sum(),
+            keys: 0,
             repeatable: origin != Origin::Members && requests.iter().all(repeatable),
             requests,
             origin,
@@ -133,7 +143,7 @@ impl Group {
     }
 
     pub fn size(&self) -> Size {
-        Size { requests: self.requests.len(), bytes: self.bytes }
+        Size { requests: self.requests.len(), bytes: self.bytes, keys: self.keys }
     }
 
     /// Sends the answer, if the caller still waits. Some failures prove only that the last attempt

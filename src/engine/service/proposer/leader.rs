@@ -8,7 +8,7 @@ use ringfence_core::{Entry, query::Stats};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    clock::{Clock, PULSE, wall_ms},
+    clock::{Clock, LATE_MAX, PULSE, wall_ms},
     compaction,
     inner::Inner,
 };
@@ -63,7 +63,7 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, term: u64, stopped:
     inner.start_clock(clock.clone());
     tokio::select! {
         biased;
-        () = pulse(node, &clock) => {}
+        () = pulse(inner, node, &clock) => {}
         () = ticks(inner, node, &clock) => {}
     }
 }
@@ -93,12 +93,19 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64) -> Arc<C
     }
 }
 
-/// Reads the clock regularly, to detect pauses of this process, and stops it while commits stall.
-/// Never returns.
-async fn pulse(node: &Arc<dyn Consensus>, clock: &Clock) {
+/// Reads the clock regularly, to detect pauses of this process, and stops it while commits stall,
+/// or one entry takes long to apply. Never returns.
+async fn pulse(inner: &Inner, node: &Arc<dyn Consensus>, clock: &Clock) {
+    let mut busy: Option<(u64, Instant)> = None;
     loop {
-        let commits_stall = node.commits_stall();
-        match (clock.set_stopped(commits_stall), commits_stall) {
+        busy =
+            inner.replica.busy_at().map(|index| busy.filter(|(at, _)| *at == index).unwrap_or((index, Instant::now())));
+        let applies_slowly = busy.is_some_and(|(_, since)| since.elapsed() + PULSE >= LATE_MAX);
+        let stops = applies_slowly || node.commits_stall();
+        match (clock.set_stopped(stops), stops) {
+            (false, true) if applies_slowly => {
+                tracing::warn!("an entry takes long to apply; time stops counting against sessions' TTLs");
+            }
             (false, true) => tracing::warn!("an entry's commit is overdue; time stops counting against sessions' TTLs"),
             (true, false) => tracing::info!("time counts against sessions' TTLs again"),
             _ => {}

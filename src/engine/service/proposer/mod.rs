@@ -17,6 +17,7 @@ mod batch;
 mod clock;
 mod compaction;
 mod consensus_slot;
+mod cost;
 mod dispatch;
 mod errors;
 mod group;

@@ -1,9 +1,13 @@
 //! Tests of renewal batching, on a paused clock.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, Barrier},
+    time::Duration,
+};
 
 use futures::future::join_all;
-use ringfence_core::{Command, Entry, SessionId};
+use ringfence_core::{Command, Entry, Outcome, SessionId, State};
+use ringfence_replica::Observer;
 use tokio::time::{Instant, sleep};
 
 use crate::fake::*;
@@ -91,4 +95,27 @@ async fn the_time_in_which_a_stuttering_leader_serves_counts_against_a_session()
         let lives = cluster.fake.replica.state().1.session_ref(SessionId(1)).is_some();
         assert_eq!(lives, second < 15, "5 s and three graces, in steps of 0.4 s: second {second}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_entry_on_another_thread_stops_the_clock() {
+    struct Slow(Barrier);
+    impl Observer for Slow {
+        fn applied(&self, _: u64, _: &Outcome) {
+            self.0.wait();
+            self.0.wait();
+        }
+        fn installed(&self, _: u64, _: &State) {}
+    }
+    let cluster = fake_cluster(ME, 0);
+    let (replica, slow) = (cluster.fake.replica.clone(), Arc::new(Slow(Barrier::new(2))));
+    replica.observe(slow.clone());
+    settle().await;
+    let applying = std::thread::spawn(move || drop(replica.apply(1, None)));
+    slow.0.wait();
+    sleep(Duration::from_secs(10)).await;
+    let counted_ms = cluster.proposer.inner.clock(ME.term).unwrap().now_ms();
+    slow.0.wait();
+    applying.join().unwrap();
+    assert!(counted_ms <= 300, "{counted_ms} ms");
 }

@@ -48,7 +48,7 @@ async fn one_users_write_overtakes_thousands_of_another_users() {
 
 #[tokio::test]
 async fn a_full_lane_is_shared_and_stays_within_its_budget() {
-    let queue = Queue::new(Size { requests: 12, bytes: 1 << 20 });
+    let queue = Queue::new(Size { requests: 12, bytes: 1 << 20, keys: 0 });
     for _ in 0..12 {
         assert!(queue.push(group("alice", 1, "v")).is_empty());
     }
@@ -67,7 +67,7 @@ async fn a_full_lane_is_shared_and_stays_within_its_budget() {
 
 #[tokio::test]
 async fn entries_are_filled_even_if_one_users_next_group_does_not_fit() {
-    let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20 });
+    let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20, keys: 0 });
     for _ in 0..2 {
         assert!(queue.push(group("", ENTRY_REQUESTS_MAX, "v")).is_empty());
     }
@@ -85,7 +85,7 @@ async fn entries_are_filled_even_if_one_users_next_group_does_not_fit() {
 
 #[tokio::test]
 async fn each_users_writes_keep_their_order() {
-    let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20 });
+    let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20, keys: 0 });
     for value in ["1", "22", "333"] {
         for name in ["alice", "bob"] {
             assert!(queue.push(group(name, 1, value)).is_empty());
@@ -103,7 +103,7 @@ async fn each_users_writes_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn batches_that_fail_one_after_another_keep_their_order() {
-    let queue = Queue::new(Size { requests: 100, bytes: 1 << 20 });
+    let queue = Queue::new(Size { requests: 100, bytes: 1 << 20, keys: 0 });
     for requests in 1..=3 {
         queue.put_back(vec![group("alice", requests, "v")]);
         tokio::time::sleep(Duration::from_millis(1)).await;

@@ -20,7 +20,7 @@ pub enum Kind {
     /// that a release can't overtake the claim that it releases.
     Claim,
     /// Key writes, and the opening of sessions. Opening isn't urgent, because no lock depends on
-    /// the session yet.
+    /// the session yet. Any write that visits very many keys waits here too.
     Data,
 }
 
@@ -71,7 +71,7 @@ impl Kind {
             Self::Lease | Self::Claim => 16 << 20,
             Self::Data => 64 << 20,
         };
-        Size { requests: 16_384, bytes }
+        Size { requests: 16_384, bytes, keys: usize::MAX }
     }
 }
 

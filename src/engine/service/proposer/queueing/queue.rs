@@ -9,7 +9,10 @@ use ringfence_replica::tunable;
 use tokio::{sync::Notify, time::Instant};
 
 use super::fairness::Turns;
-use crate::proposer::group::{Group, Size};
+use crate::proposer::{
+    cost::KEYS_MAX,
+    group::{Group, Size},
+};
 
 /// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
 /// would make urgent writes wait longer behind the entries in flight.
@@ -46,7 +49,7 @@ impl Queue {
         }
         let is_urgent = waiting.is_empty() || group.is_forwarded();
         waiting.push_back(group);
-        if is_urgent || fills_an_entry(waiting.size) {
+        if is_urgent || waiting.size.fills(entry_max()) {
             self.changed.notify_one();
         }
         refused
@@ -67,9 +70,7 @@ impl Queue {
 
     /// Takes as many groups as fit into one entry. Takes at least one if the queue isn't empty.
     pub fn gather(&self) -> Vec<Group> {
-        self.waiting
-            .lock()
-            .take(Size { requests: tunable("entry-requests", ENTRY_REQUESTS_MAX), bytes: ENTRY_BYTES_MAX })
+        self.waiting.lock().take(entry_max())
     }
 
     /// Removes and returns the groups that match. Each user's groups stay in order.
@@ -83,7 +84,7 @@ impl Queue {
     }
 
     pub fn fills_an_entry(&self) -> bool {
-        fills_an_entry(self.waiting.lock().size)
+        self.waiting.lock().size.fills(entry_max())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -91,6 +92,6 @@ impl Queue {
     }
 }
 
-fn fills_an_entry(size: Size) -> bool {
-    size.requests >= tunable("entry-requests", ENTRY_REQUESTS_MAX) || size.bytes >= ENTRY_BYTES_MAX
+fn entry_max() -> Size {
+    Size { requests: tunable("entry-requests", ENTRY_REQUESTS_MAX), bytes: ENTRY_BYTES_MAX, keys: KEYS_MAX }
 }
