@@ -91,9 +91,14 @@ impl Reply {
 
     /// Estimates the bytes of the reply, in memory and encoded.
     pub fn bytes(&self) -> usize {
+        self.bytes_by(Bytes::len)
+    }
+
+    /// Like [`Reply::bytes`], but counts each bulk string by `length`.
+    pub fn bytes_by(&self, length: fn(&Bytes) -> usize) -> usize {
         let own = match self {
             Self::Status(text) | Self::Error(Error(text)) => text.len(),
-            Self::Bulk(bytes) => bytes.len(),
+            Self::Bulk(bytes) => length(bytes),
             Self::Text(text) => text.len(),
             Self::Integer(_) | Self::Double(_) | Self::Nil | Self::NilArray => 0,
             Self::Array(all)
@@ -101,7 +106,7 @@ impl Reply {
             | Self::Pairs(all)
             | Self::Set(all)
             | Self::Push(all)
-            | Self::Several(all) => all.iter().map(Self::bytes).sum(),
+            | Self::Several(all) => all.iter().map(|part| part.bytes_by(length)).sum(),
         };
         ITEM_BYTES + own
     }

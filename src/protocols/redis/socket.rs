@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
+use ringfence_service::ReplyRoom;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     time::timeout,
@@ -33,6 +34,8 @@ pub struct Socket {
     stream: Box<dyn Stream>,
     pub input: BytesMut,
     pub output: BytesMut,
+    /// The member's memory for a large reply in the output.
+    pub room: Option<ReplyRoom>,
     /// The bytes that the connection holds outside the input and output buffers. They also count
     /// against the member's limit on buffers.
     pub held: usize,
@@ -47,7 +50,17 @@ pub struct Socket {
 impl Socket {
     pub fn new(stream: Box<dyn Stream>, all_buffered: Arc<AtomicUsize>) -> Self {
         let (input, output) = Default::default();
-        Self { stream, input, output, held: 0, input_ended: false, has_read_ahead: false, all_buffered, buffered: 0 }
+        Self {
+            stream,
+            input,
+            output,
+            room: None,
+            held: 0,
+            input_ended: false,
+            has_read_ahead: false,
+            all_buffered,
+            buffered: 0,
+        }
     }
 
     /// Resolves when more input has arrived. That includes input that a flush has read: the client
@@ -110,20 +123,27 @@ impl Socket {
     }
 
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        if self.room.as_mut().is_some_and(|room| room.poll_stalled(context).is_ready()) {
+            tracing::warn!("closing a Redis connection, because it doesn't read a large reply while others wait");
+            self.output = BytesMut::new();
+            return Poll::Ready(Err(Closed));
+        }
         while !self.output.is_empty() {
             let Ok(sent @ 1..) = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output)) else {
                 return Poll::Ready(Err(Closed));
             };
             self.output.advance(sent);
+            self.room.iter().for_each(ReplyRoom::moved);
             shrink(&mut self.output);
         }
+        self.room = None;
         Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed)
     }
 
     /// Updates this connection's share of all buffers. Fails if the share grew while the total is
     /// over its limit.
-    fn account(&mut self) -> Result<(), Closed> {
-        let now = (self.input.len() + self.output.len() + self.held).saturating_sub(BUFFER_BYTES_FREE);
+    pub fn account(&mut self) -> Result<(), Closed> {
+        let now = (self.input.len() + self.uncounted_output() + self.held).saturating_sub(BUFFER_BYTES_FREE);
         let before = std::mem::replace(&mut self.buffered, now);
         if now < before {
             self.all_buffered.fetch_sub(before - now, Ordering::Relaxed);
@@ -135,6 +155,11 @@ impl Socket {
             }
         }
         Ok(())
+    }
+
+    /// The bytes of the output that have no room in the member's budget for large answers.
+    fn uncounted_output(&self) -> usize {
+        self.output.len().saturating_sub(self.room.as_ref().map_or(0, |room| room.bytes))
     }
 
     /// Sends the output, and waits for the client to close. Closing with unread input would reset

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
+use ringfence_service::ReplyRoom;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     time::timeout,
@@ -27,11 +28,13 @@ pub struct Socket {
     stream: Box<dyn Stream>,
     pub input: BytesMut,
     pub output: BytesMut,
+    /// The member's memory for a large reply in the output.
+    pub room: Option<ReplyRoom>,
 }
 
 impl Socket {
     pub fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, input: BytesMut::new(), output: BytesMut::new() }
+        Self { stream, input: BytesMut::new(), output: BytesMut::new(), room: None }
     }
 
     /// Appends at least one byte to the input.
@@ -48,14 +51,24 @@ impl Socket {
 
     /// Sends all of the output.
     pub fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        if self.room.as_mut().is_some_and(|room| room.poll_stalled(context).is_ready()) {
+            return Poll::Ready(Err(Closed::Overflow));
+        }
         while !self.output.is_empty() {
             let Ok(sent @ 1..) = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output)) else {
                 return Poll::Ready(Err(Closed::ByClient));
             };
             self.output.advance(sent);
+            self.room.iter().for_each(ReplyRoom::moved);
             shrink(&mut self.output);
         }
+        self.room = None;
         Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed::ByClient)
+    }
+
+    /// The bytes of the output that have no room in the member's budget for large answers.
+    pub fn uncounted_output(&self) -> usize {
+        self.output.len().saturating_sub(self.room.as_ref().map_or(0, |room| room.bytes))
     }
 
     /// Sends the output, and waits for the client to close. If the server closed the socket while

@@ -5,6 +5,7 @@ pub(crate) mod fresh_clock;
 pub mod large;
 #[cfg(not(madsim))]
 mod logins;
+pub(crate) mod reply_room;
 pub mod service;
 pub(crate) mod session_pool;
 pub(crate) mod users;

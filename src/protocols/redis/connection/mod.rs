@@ -145,7 +145,8 @@ impl<'a> Connection<'a> {
             if self.closes {
                 return Err(Closed);
             }
-            if self.pipeline.has_jobs() || self.socket.output.len() >= tunable("output-bytes", OUTPUT_BYTES_MAX) {
+            let is_full = self.socket.output.len() >= tunable("output-bytes", OUTPUT_BYTES_MAX);
+            if self.pipeline.has_jobs() || is_full || self.socket.room.is_some() {
                 self.socket.flush().await?;
             }
             if self.pipeline.has_jobs() {
@@ -163,18 +164,44 @@ impl<'a> Connection<'a> {
     /// Reads the input that has arrived, and puts new messages into the output. With `waits`, it
     /// first waits for either.
     async fn exchange(&mut self, waits: bool) -> Result<(), Closed> {
-        poll_fn(|context| {
+        let exchanged = poll_fn(|context| {
             if self.leaving.poll_unpin(context).is_ready() {
                 return Poll::Ready(Err(Closed));
             }
-            let messages =
-                self.subscriptions.poll_next(context)?.map(|it| it.encode(self.resp3, &mut self.socket.output));
+            let messages = self.subscriptions.poll_next(context)?;
             if waits && self.socket.poll_receive(context)?.is_pending() && messages.is_pending() {
                 return Poll::Pending;
             }
-            Poll::Ready(self.socket.read_ahead(context, PIPELINE_BYTES_MAX))
-        })
-        .await
+            Poll::Ready(self.socket.read_ahead(context, PIPELINE_BYTES_MAX).map(|()| messages))
+        });
+        if let Poll::Ready(messages) = exchanged.await? {
+            self.make_room(|length| messages.bytes_by(length)).await?;
+            messages.encode(self.resp3, &mut self.socket.output);
+        }
+        Ok(())
+    }
+
+    /// Waits until large replies fit into the member's budget. `measure` adds up their
+    /// [`Reply::bytes_by`].
+    async fn make_room(&mut self, measure: impl Fn(fn(&Bytes) -> usize) -> usize) -> Result<(), Closed> {
+        if self.socket.room.is_some() {
+            self.socket.flush().await?;
+        }
+        let bytes = measure(Bytes::len);
+        self.socket.room = match self.service.try_reply_room(bytes) {
+            Ok(room) => room,
+            Err(_) => {
+                // A waiting reply shares most strings with the state. Only the others cost memory.
+                let own = measure(|string| if string.is_unique() { string.len() } else { 0 });
+                self.socket.held += own;
+                self.socket.account()?;
+                self.socket.flush().await?;
+                let room = Box::pin(self.service.reply_room(bytes)).await.map_err(|_| Closed)?;
+                self.socket.held -= own;
+                room
+            }
+        };
+        Ok(())
     }
 
     async fn answer(&mut self, mut words: Vec<Bytes>) -> Result<(), Closed> {
@@ -189,6 +216,7 @@ impl<'a> Connection<'a> {
             Err(error) => Err(error.into()),
         };
         let method = commands::named(&name).map_or("unknown", |command| command.name);
+        self.make_room(|length| result.as_ref().map_or(0, |reply| reply.bytes_by(length))).await?;
         self.reply(method, begun, result)
     }
 

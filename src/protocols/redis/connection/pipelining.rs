@@ -50,7 +50,9 @@ impl Connection<'_> {
     /// Runs one batch of the waiting commands, and puts their replies into the output.
     pub(super) async fn run_pipeline(&mut self) -> Result<(), Closed> {
         let tasks: Vec<_> = self.pipeline.waiting.iter().map(|waiting| waiting.task.clone()).collect();
-        for result in self.run_tasks(&tasks).await {
+        let results = self.run_tasks(&tasks).await;
+        self.make_room(|length| results.iter().flatten().map(|done| done.reply.bytes_by(length)).sum()).await?;
+        for result in results {
             let Waiting { method, arrived, bytes, .. } = self.pipeline.waiting.pop_front().ok_or(Closed)?;
             self.pipeline.bytes -= bytes;
             self.reply(method, arrived, result.map(|done| done.reply))?;

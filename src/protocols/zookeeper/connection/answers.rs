@@ -13,7 +13,7 @@ use ringfence_core::{
 #[cfg(madsim)]
 use ringfence_probes::plant;
 use ringfence_replica::tunable;
-use ringfence_service::{ServiceError, metrics::Outcome};
+use ringfence_service::{ReplyRoom, Service, ServiceError, metrics::Outcome};
 use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op};
 use tokio::time::sleep;
 
@@ -25,21 +25,25 @@ use super::{
 use crate::{
     client::{Closed, Notice},
     limits::NODES_MANY,
-    reads::{PATH_BYTES_MAX, Read, View, path_bytes},
+    reads::{Answer, PATH_BYTES_MAX, Read, View, path_bytes},
     refusals::{Limit, Refused},
 };
 
 impl Connection<'_> {
     /// Moves all replies and events that are ready to the output, until the output is full.
     pub(super) fn answer(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
-        while !self.is_output_full() {
+        // A wait may hold room, which only a reply in the output can lose to other clients.
+        while self.wait.is_some() || !self.is_output_full() {
             if let Some(wait) = &mut self.wait {
                 let Poll::Ready(waited) = wait.poll_unpin(context) else { break };
                 self.wait = None;
                 match waited.map_err(unavailable)? {
                     Waited::Synced(number) => self.synced = number,
                     Waited::Rested => {}
-                    Waited::Read(revision, answer) => drop(self.queue.set_head(Stage::Done(revision, answer))),
+                    Waited::Read(revision, answer, room) => {
+                        self.socket.room = room;
+                        self.queue.set_head(Stage::Done(revision, answer));
+                    }
                 }
             }
             #[cfg(madsim)]
@@ -120,15 +124,17 @@ impl Connection<'_> {
             // wait for events that never come.
             (_, Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
             (_, Err(code)) => Err(code),
-            (Ok(()), _) if is_allowed && view.cost(request) < tunable("long-read-keys", NODES_MANY as usize) as u64 => {
-                view.answer(request)
-            }
             (Ok(()), _) if is_allowed => {
-                let (request, ids, session) = (request.clone(), self.login.ids.clone(), view.session);
-                let read = move || Waited::Read(revision, View { state: &state, ids: &ids, session }.answer(&request));
-                self.wait = Some(service.read_long(read).boxed());
-                self.queue.set_head(Stage::Reading);
-                return Ok(());
+                let is_short = view.cost(request) < tunable("long-read-keys", NODES_MANY as usize) as u64;
+                let Some(Ok((answer, room))) = is_short.then(|| with_room(service, view.answer(request))) else {
+                    let (request, ids, session) = (request.clone(), self.login.ids.clone(), view.session);
+                    let read = move || View { state: &state, ids: &ids, session }.answer(&request);
+                    self.wait = Some(read_in_turn(service, revision, read).boxed());
+                    self.queue.set_head(Stage::Reading);
+                    return Ok(());
+                };
+                self.socket.room = room;
+                answer
             }
             (Err(ServiceError::Bounded { retry_after_ms, .. }), _) => {
                 self.wait =
@@ -222,5 +228,37 @@ impl Connection<'_> {
             _ => self.service.is_allowed(&Node(path)),
         };
         has_role && acl.allows(&self.login.ids, permission::READ)
+    }
+}
+
+/// Reads on another thread. An answer that finds no room is dropped, and read again once there is
+/// room, so that a waiting connection holds none.
+async fn read_in_turn(
+    service: &Service,
+    revision: Revision,
+    read: impl FnOnce() -> Answer + Clone + Send + 'static,
+) -> Result<Waited, ServiceError> {
+    let first = service.read_long(read.clone());
+    let bytes = match with_room(service, first.await?) {
+        Ok((answer, room)) => return Ok(Waited::Read(revision, answer, room)),
+        Err(bytes) => bytes,
+    };
+    let room = service.reply_room(bytes).await?;
+    Ok(Waited::Read(revision, service.read_long(read).await?, room))
+}
+
+/// Takes the room that an answer needs, or returns the answer's size if it must wait.
+fn with_room(service: &Service, answer: Answer) -> Result<(Answer, Option<ReplyRoom>), usize> {
+    let bytes = answer.as_ref().map_or(0, wire_bytes);
+    service.try_reply_room(bytes).map(|room| (answer, room)).map_err(|_| bytes)
+}
+
+/// The size of a response's data and names.
+fn wire_bytes(response: &Response) -> usize {
+    match response {
+        Response::Data(Some(data), _) => data.len(),
+        Response::Children(names) | Response::Children2(names, _) => names.iter().map(|name| 4 + name.len()).sum(),
+        Response::Multi(parts) => parts.iter().flatten().map(|(_, part)| wire_bytes(part)).sum(),
+        _ => 0,
     }
 }

@@ -27,7 +27,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::Revision;
 use ringfence_replica::tunable;
 use ringfence_service::{
-    InOrder, Service, ServiceError,
+    InOrder, ReplyRoom, Service, ServiceError,
     metrics::{Outcome, ZOOKEEPER},
 };
 use ringfence_zookeeper_wire::{Malformed, Request, op, peek_frame};
@@ -102,8 +102,8 @@ enum Waited {
     Synced(u64),
     /// The rate limit allows the caller another request.
     Rested,
-    /// A long read has finished with this answer.
-    Read(Revision, Answer),
+    /// A long read, or one that waited for room, has finished with this answer.
+    Read(Revision, Answer, Option<ReplyRoom>),
 }
 
 struct Connection<'a> {
@@ -270,7 +270,7 @@ impl<'a> Connection<'a> {
     fn count_buffers(&mut self) -> Result<(), Closed> {
         self.traffic.queued = self.queue.slots().len();
         *self.client.traffic.lock() = self.traffic;
-        let bytes = self.socket.input.len() + self.queue.bytes() + self.socket.output.len();
+        let bytes = self.socket.input.len() + self.queue.bytes() + self.socket.uncounted_output();
         let bytes = (bytes + self.client.notice_bytes()?).saturating_sub(BUFFER_BYTES_FREE);
         let before = std::mem::replace(&mut self.buffered, bytes);
         if bytes < before {
