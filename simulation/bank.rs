@@ -149,7 +149,8 @@ pub const EXPECTED: &[Expected] = expected! {
     PartsKeptAfterBreak, Moments, false, ["watches"];
     PartCountsAsWhole, Moments, false, ["watches"];
     LostAnswerForgotten, Moments, false, ["one_effect"];
-    ClockSetBack, Moments, false, ["stamps", "leases"];
+    ClockSetBack, Hiccups, true, ["leader_clock", "stamps", "leases"];
+    HiccupFailsCallers, Hiccups, true, ["hiccups"];
     ReadJoinsRound, Moments, false, ["majorities", "revision_order", "linearizable_keys"];
     LateClaimStays, Moments, false, ["queue_order"];
     OldestRevisionRefused, Moments, false, ["reads"];

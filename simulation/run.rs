@@ -301,8 +301,9 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         limits: schedule.limits.clone(),
         preferred: schedule.preferred,
         real_disks,
-        zookeeper: schedule.profile == Profile::ZooKeeper,
-        redis: schedule.profile == Profile::Redis,
+        zookeeper: matches!(schedule.profile, Profile::ZooKeeper | Profile::Hiccups),
+        redis: matches!(schedule.profile, Profile::Redis | Profile::Hiccups),
+        hiccups: schedule.profile == Profile::Hiccups,
         sets: schedule.profile == Profile::Sets,
         moments: schedule.has_moments(),
         without,
@@ -318,7 +319,7 @@ fn weights(schedule: &Schedule) -> Weights {
         (Profile::ZooKeeper | Profile::Redis, true) if schedule.has_laggards() => {
             Weights { writers: 3, calls_per_second: 40.0, ..weights.without_workers() }
         }
-        (Profile::ZooKeeper | Profile::Redis, true) => weights.without_workers(),
+        (Profile::ZooKeeper | Profile::Redis, true) | (Profile::Hiccups, _) => weights.without_workers(),
         (Profile::Redis, false) => weights.beside_redis(!schedule.seed.is_multiple_of(3)),
         (Profile::Sets, true) => weights.without_workers().beside_sets(),
         (Profile::Sets, false) => weights.beside_sets(),

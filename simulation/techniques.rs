@@ -28,8 +28,6 @@ pub enum Technique {
     SmallParts,
     /// The answer to a numbered write is lost, and the cluster then has no leader for a while.
     NoLeader,
-    /// A leader is cut off and returns in the same term, and a checker verifies its timestamps.
-    LeaderReturns,
     /// A read follows a write immediately, while the quorum's confirmations of reads are delayed.
     SlowConfirmations,
     /// A delayed request for a lock arrives after the client has already released that lock.
@@ -60,7 +58,6 @@ impl Technique {
             Bug::SnapshotDropsEvents | Bug::SnapshotWakesNobody => Self::FallingBehind,
             Bug::PartCountsAsWhole => Self::SmallParts,
             Bug::LostAnswerForgotten => Self::NoLeader,
-            Bug::ClockSetBack => Self::LeaderReturns,
             Bug::ReadJoinsRound => Self::SlowConfirmations,
             Bug::LateClaimStays => Self::LateRequests,
             Bug::OldestRevisionRefused | Bug::OldestVersionMissing => Self::OldestRevision,
@@ -76,7 +73,6 @@ impl Technique {
     #[must_use]
     pub fn checker(self) -> Option<&'static str> {
         match self {
-            Self::LeaderReturns => Some("stamps"),
             Self::ToldInTime => Some("told_in_time"),
             Self::Restores => Some("restores"),
             Self::Certainty => Some("certainty"),
@@ -91,7 +87,6 @@ impl Technique {
             Self::FallingBehind => &[Happening::WaitBegun, Happening::WatchHeldUp],
             Self::SmallParts => &[Happening::PartSent],
             Self::NoLeader => &[Happening::NumberedWriteSent],
-            Self::LeaderReturns => &[Happening::SessionNearEnd],
             Self::SlowConfirmations => &[Happening::ReadFollowsWrite],
             Self::LateRequests => &[Happening::LockAsked],
             _ => &[],

@@ -20,10 +20,10 @@ enum Seeds {
 
 impl Seeds {
     fn include(self, profile: Profile) -> bool {
-        use Profile::{Fleet, Lies, Redis, Sets, ZooKeeper};
+        use Profile::{Fleet, Hiccups, Lies, Redis, Sets, ZooKeeper};
         match self {
             Self::Covered => profile != Lies,
-            Self::Usual => !matches!(profile, Lies | ZooKeeper | Redis | Sets | Fleet(_)),
+            Self::Usual => !matches!(profile, Hiccups | Lies | ZooKeeper | Redis | Sets | Fleet(_)),
             Self::Of(only) => profile == only,
         }
     }
@@ -185,6 +185,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
         Seeds::Of(Profile::Sets),
         &["max_hold: never early", "max_hold: never late", "priorities", "sets: after the faults", "sets: waits"],
     ),
+    (3, Seeds::Of(Profile::Hiccups), &["hiccups"]),
     (50, Seeds::Of(Profile::Mishaps), &["agreement: second cluster"]),
     (50, Seeds::Of(Profile::Lies), &["agreement: after a fork"]),
     (3, Seeds::Of(Profile::Fleet(Pattern::Once)), &["once: after the faults", "once: successes"]),

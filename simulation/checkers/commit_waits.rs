@@ -2,13 +2,18 @@
 
 use std::ops::Range;
 
-use crate::history::{History, MS, Replication, SAMPLE_INTERVAL, Server, Time};
+use crate::history::{History, Led, MS, Replication, SAMPLE_INTERVAL, Server, Time};
 
 /// Beyond the election timeout: two steps of the leader's policy, and a reading of its clock.
 pub(super) const STEPS: Time = 300 * MS;
 
 /// After a doubt about its majority, a leader's clock may stand still for this long.
 const GRACE: Time = 250 * MS;
+
+/// Returns the first period of each term. A later one follows a mere doubt.
+pub(super) fn elections(history: &History) -> impl Iterator<Item = &Led> {
+    history.leaders.iter().filter(|led| !history.leaders.iter().any(|it| it.term == led.term && it.from < led.from))
+}
 
 /// Returns the runs of samples in which a leader waits for the same commit.
 pub(super) fn waits(samples: &[Replication]) -> impl Iterator<Item = Range<usize>> {

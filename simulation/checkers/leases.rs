@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 
 use super::{
     Findings,
+    commit_waits::elections,
     deadlines::EXPIRIES_MAX,
     facts::{Facts, time},
     weather::{STAMPS, Weather},
 };
 pub(super) use crate::history::MS;
-use crate::history::{History, Led, Time};
+use crate::history::{History, Time};
 
 /// The longest time for which a server collects renewals before it proposes them.
 pub(super) const WINDOW: Time = 500 * MS;
@@ -158,9 +159,7 @@ fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, fin
 pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
-    let is_elected = |led: &&Led| !history.leaders.iter().any(|it| it.term == led.term && it.from < led.from);
-    let changes =
-        history.leaders.iter().filter(|led| (from..=at).contains(&led.from)).filter(is_elected).count() as Time;
+    let changes = elections(history).filter(|led| (from..=at).contains(&led.from)).count() as Time;
     from + ttl + weather.hindered(from, at) + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 

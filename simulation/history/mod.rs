@@ -22,6 +22,7 @@ mod replication;
 mod restores;
 pub mod retries;
 mod servers;
+pub mod tries;
 mod waits;
 mod watches;
 pub mod zookeeper;
@@ -87,6 +88,7 @@ pub struct History {
     /// The answers to raw renewals while their leases lasted: the time, the session, and whether it
     /// was alive.
     pub timely_renewals: Vec<(Time, u64, bool)>,
+    pub tries: Vec<tries::Try>,
     /// The leases that holders trusted, in order of time.
     pub trusts: Vec<Trust>,
     /// The timestamps that leaders proposed, in order of time.

@@ -7,6 +7,7 @@
 //! - `intensity`: draws the parameters of a single fault.
 //! - [`limits`]: draws small sizes for buffers, messages, batches, pages and history.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
+//! - `hiccups`: seeds whose faults are all within the guarantee for hiccups.
 //! - `lapses`: faults that strike a client just after an answer.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
@@ -31,6 +32,7 @@ pub mod draw;
 pub mod ending;
 pub mod faults;
 pub mod fields;
+mod hiccups;
 pub mod inject;
 mod injection;
 mod intensity;

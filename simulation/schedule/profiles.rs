@@ -11,6 +11,8 @@ pub enum Profile {
     /// which families of faults are enabled, and how intense they are.
     #[default]
     Default,
+    /// Only short pauses and short losses of packets. Callers that don't retry must see no error.
+    Hiccups,
     Calm,
     Five,
     /// Clocks drift by more than the allowed maximum. Only the guarantees that don't depend on
@@ -70,6 +72,7 @@ pub enum Pattern {
 /// Each profile with its name and a one-line description.
 const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
+    (Profile::Hiccups, "hiccups", "only short pauses and lost packets, which must fail no caller"),
     (Profile::Calm, "calm", "no faults at all"),
     (Profile::Five, "five", "as default, always five servers"),
     (Profile::Drift, "drift", "clocks beyond the allowance, where only fencing must hold"),
@@ -117,7 +120,7 @@ impl Profile {
 
     fn share(self) -> usize {
         match self {
-            Profile::Default => 9,
+            Profile::Default => 8,
             Profile::ZooKeeper => 5,
             Profile::Calm | Profile::Redis => 4,
             Profile::Moments => 3,

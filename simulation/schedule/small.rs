@@ -33,6 +33,7 @@ impl Schedule {
     #[must_use]
     pub fn of_seed(seed: u64, profile: Option<Profile>, seconds: Option<u32>) -> Self {
         let schedule = match (profile.unwrap_or(Profile::of_seed(seed)), seconds) {
+            (Profile::Hiccups, _) => return Self::draw_hiccups(seed, seconds),
             (profile, Some(seconds)) => Self::draw(seed, profile, seconds),
             (profile, None) if seed.is_multiple_of(LONG_EVERY) => Self::draw(seed, profile, SECONDS),
             (profile @ Profile::Fleet(_), None) => Self::draw(seed, profile, FLEET_SECONDS),
@@ -45,7 +46,7 @@ impl Schedule {
     /// Returns true if the faults are followed by lasting ones, and by the slow checks of progress.
     #[must_use]
     pub fn has_long_ending(&self) -> bool {
-        !self.is_small || Chance::new(self.seed, "ending").percent(25)
+        self.profile != Profile::Hiccups && (!self.is_small || Chance::new(self.seed, "ending").percent(25))
     }
 
     /// Returns true if followers are meant to catch up by snapshot again and again.

@@ -49,6 +49,8 @@ pub mod redis;
 mod register;
 mod sessions;
 mod start;
+#[cfg(madsim)]
+mod steady;
 mod stop;
 #[cfg(madsim)]
 mod voters;

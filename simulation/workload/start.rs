@@ -94,6 +94,9 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
         coordination, moments, plain, redis, zookeeper,
     };
     let (plan, commands) = (testbed.plan(), &weights.commands);
+    if plan.hiccups {
+        return testbed.servers().into_iter().flat_map(super::steady::workers).map(|kind| (kind, 1)).collect();
+    }
     let if_allowed = |technique: Technique, number: u64| if plan.allows(technique) { number } else { 0 };
     let mut all = vec![
         (Kind::new(transactions::transactor), commands.transactors),

@@ -24,6 +24,8 @@ const LATENCY_US: std::ops::Range<u64> = 1_000..10_000;
 const RARER: f64 = 4.0;
 /// The delay of a segment that hangs. It exceeds every client's timeout.
 const HANGS: Duration = Duration::from_secs(60);
+/// TCP resends a packet after 0.2 s, and again after this time, when any hiccup is over.
+const RESENT_AFTER: Duration = Duration::from_millis(600);
 
 /// The probability that a message suffers each kind of fault. A message without a fault arrives
 /// normally.
@@ -76,6 +78,8 @@ pub struct Disturbance {
 
 /// The state of the network beyond what madsim keeps.
 pub(super) struct Net {
+    /// Cuts are so short that connections survive them.
+    has_only_hiccups: bool,
     chance: SmallRng,
     round_trip: Duration,
     /// The longest time that a blocking thread adds, as when the leader reads its log.
@@ -124,6 +128,7 @@ impl Net {
     pub(super) fn new(plan: &Plan) -> Self {
         let chance = SmallRng::seed_from_u64(plan.seed ^ 0x6e65_7477_6f72_6b73);
         Self {
+            has_only_hiccups: plan.hiccups,
             chance,
             round_trip: plan.round_trip,
             thread_time: 2 * Duration::from_millis(plan.limits.get(THREAD_MS).map_or(0, |ms| *ms as u64)),
@@ -208,7 +213,7 @@ impl Net {
         // TCP does.
         if !matches!(message.kind, "stream" | "snapshot") {
             if self.cut.contains(&(from, to)) {
-                return Fate::Hang;
+                return if self.has_only_hiccups { Fate::Delay(RESENT_AFTER) } else { Fate::Hang };
             }
             if self.cut.contains(&(to, from)) {
                 return Fate::LoseAnswer;

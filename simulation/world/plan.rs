@@ -44,6 +44,8 @@ pub struct Plan {
     pub zookeeper: bool,
     /// If true, servers serve Redis' protocol, provided that their version supports it.
     pub redis: bool,
+    /// If true, the workers stay with one server each, and retry nothing.
+    pub hiccups: bool,
     /// If true, workers take sets of locks, campaign with priorities, and hang under `max_hold`.
     pub sets: bool,
     /// If true, the workers in `workload/moments` bring about rare situations, and watches receive
@@ -82,6 +84,7 @@ impl Default for Plan {
             real_disks: None,
             zookeeper: false,
             redis: false,
+            hiccups: false,
             sets: false,
             moments: false,
             without: None,

@@ -2,7 +2,7 @@
 //! workers contend for the same locks and elections as all other workers. They exist only in the
 //! simulated world.
 
-mod calls;
+pub(super) mod calls;
 pub(super) mod etcd_keys;
 pub(super) mod etcd_watches;
 mod holds;

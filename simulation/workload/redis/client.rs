@@ -15,7 +15,10 @@ use super::{
     wire::{Socket, encode, request},
 };
 use crate::{
-    history::redis::{Call, Command, Outcome, Reply},
+    history::{
+        Server,
+        redis::{Call, Command, Outcome, Reply},
+    },
     workload::worker::Worker,
 };
 
@@ -26,16 +29,18 @@ pub(super) const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
 const PERIOD: Duration = Duration::from_secs(15);
 const REST: Duration = Duration::from_secs(4);
 
-pub(super) struct Client {
+pub(in crate::workload) struct Client {
     pub worker: Worker,
     key: String,
     socket: Option<Socket>,
+    /// The only server that the client uses, and its timeout there.
+    pub pinned: Option<(Server, Duration)>,
 }
 
 impl Client {
     /// Creates a client whose commands are all about one key.
     pub fn new(worker: Worker, key: String) -> Self {
-        Self { worker, key, socket: None }
+        Self { worker, key, socket: None, pinned: None }
     }
 
     pub fn key(&self) -> &str {
@@ -85,19 +90,23 @@ impl Client {
 
     /// Returns the open connection, or opens a new one. Sometimes drops a working connection, to
     /// move to another server.
-    pub async fn connect(&mut self) -> Option<Socket> {
-        if let Some(socket) = self.socket.take().filter(|_| self.worker.chance(0.95)) {
+    pub(super) async fn connect(&mut self) -> Option<Socket> {
+        if let Some(socket) = self.socket.take().filter(|_| self.pinned.is_some() || self.worker.chance(0.95)) {
             return Some(socket);
         }
-        let socket = Socket::open(self.worker.any_server()?).await;
+        let socket = Socket::open(self.pinned.map(|(server, _)| server).or_else(|| self.worker.any_server())?).await;
         if socket.is_none() {
             sleep(Duration::from_millis(50)).await;
         }
         socket
     }
 
+    fn deadline(&mut self) -> Duration {
+        self.pinned.map_or_else(|| self.worker.deadline(), |(_, deadline)| deadline)
+    }
+
     async fn expect_ok(&mut self, socket: &mut Socket, request: &str) -> Option<()> {
-        let reply = timeout(self.worker.deadline(), socket.ask(request)).await.ok()??;
+        let reply = timeout(self.deadline(), socket.ask(request)).await.ok()??;
         (reply == Reply::Text("OK".to_owned())).then_some(())
     }
 
@@ -113,7 +122,7 @@ impl Client {
         }));
         let mut last = None;
         for (recorded, is_exec) in sent {
-            let replied = timeout(self.worker.deadline(), exchange(socket, &take(&mut unsent), is_exec)).await;
+            let replied = timeout(self.deadline(), exchange(socket, &take(&mut unsent), is_exec)).await;
             let outcome;
             (outcome, last) = match replied.ok().flatten() {
                 None => {

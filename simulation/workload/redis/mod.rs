@@ -5,7 +5,7 @@
 //! messages. All workers move between servers, and pause at the same times. During those pauses
 //! nothing is appended to the log, so the state machine's clock falls behind true time.
 
-mod client;
+pub(super) mod client;
 mod keys;
 mod liveness;
 mod locks;

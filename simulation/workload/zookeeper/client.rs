@@ -40,7 +40,9 @@ const SILENCE_MAX: Duration = Duration::from_millis(TIMEOUT_MS * 2 / 3);
 
 /// The state that outlasts a connection.
 #[derive(Default)]
-pub(super) struct Session {
+pub(in crate::workload) struct Session {
+    /// Replaces the usual timeout.
+    timeout_ms: Option<u64>,
     id: i64,
     password: Bytes,
     last_zxid: u64,
@@ -52,7 +54,7 @@ pub(super) struct Session {
 }
 
 /// A session with a connection.
-pub(super) struct Client<'a> {
+pub(in crate::workload) struct Client<'a> {
     session: &'a mut Session,
     socket: Socket,
     recorded: Recorded<Connection>,
@@ -94,6 +96,10 @@ impl Socket {
 }
 
 impl Session {
+    pub fn lasting(timeout_ms: u64) -> Self {
+        Self { timeout_ms: Some(timeout_ms), ..Self::default() }
+    }
+
     /// Connects to any server, after a short pause.
     pub async fn connect_anywhere(&mut self, worker: &mut Worker) -> Option<Client<'_>> {
         tokio::time::sleep(worker.time(1.0, 500.0)).await;
@@ -105,7 +111,7 @@ impl Session {
         let mut socket = Socket::open(server).await?;
         let request = ConnectRequest {
             last_zxid: self.last_zxid as i64,
-            timeout_ms: TIMEOUT_MS as i32,
+            timeout_ms: self.timeout_ms.unwrap_or(TIMEOUT_MS) as i32,
             session: self.id,
             password: self.password.clone(),
             read_only: Some(false),

@@ -3,7 +3,7 @@
 //! Some clients send pipelined reads, writes and watch requests for a few shared nodes. Other
 //! clients run the lock recipe. All clients move their sessions between servers.
 
-mod client;
+pub(super) mod client;
 mod liveness;
 mod lock;
 pub mod marks;
