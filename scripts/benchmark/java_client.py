@@ -16,13 +16,14 @@ from statistics import median
 from typing import Any
 
 from testbed import Failed
+from testbed.zookeeper import QUIET
 
 from . import turns
 from .measuring import TICKS, machine_time, used
 from .systems.as_zookeeper import RingfenceAsZooKeeper
 from .systems.jars import class_path
 from .systems.system import System
-from .systems.zookeeper import QUIET, ZooKeeper
+from .systems.zookeeper import ZooKeeper
 from .turns import Figures, Rounds
 from .warm import WarmZooKeeper
 

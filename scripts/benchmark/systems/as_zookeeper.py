@@ -6,11 +6,12 @@ from pathlib import Path
 
 from testbed import reserve_port
 from testbed.members import Members
+from testbed.zookeeper import asked
 
 from .ringfence import plain_members, version_of
 from .setting import MACHINE
 from .system import SystemInSetting
-from .zookeeper import LACKING, asked, client_command
+from .zookeeper import LACKING, client_command
 
 
 class RingfenceAsZooKeeper(SystemInSetting):
