@@ -141,6 +141,7 @@ STEPS = [
     *only_in_all(real("broken-disk", "long", "broken_disk", "build-broken-disk"),
                  real("torture", "long", "torture")),
     *sampled(real("naps", "long", "naps 120"), "naps 15"),
+    real("hiccups", "long", "tests/compat/hiccups/run sample"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),
              "scripts/languages examples python-grpc"),
