@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use ringfence_core::{Delete, Op, Put, PutEnd, Revision, SetEnd, Span, State, query::EndOf};
+use ringfence_core::{
+    Delete, Op, Put, PutEnd, Revision, SetEnd, Span, State,
+    query::{EndOf, Range, Select},
+};
 
 use crate::{
     limits::MESSAGES_KEPT_MS,
@@ -102,10 +105,20 @@ impl Changes {
     }
 }
 
+/// Returns a key's stored value. A large one shares the state's memory, because hundreds of replies
+/// may wait with it.
+fn share(state: &State, key: &Bytes, value: &[u8]) -> Bytes {
+    /// Copying fewer bytes is quicker than a second lookup.
+    const SHARED_FROM: usize = 4096;
+    let look_up = || state.read(&Range::new(Select::Span(Span::Key(key.clone())))).ok()?.keys.pop();
+    let found = if value.len() < SHARED_FROM { None } else { look_up() };
+    found.map_or_else(|| Bytes::copy_from_slice(value), |version| version.value)
+}
+
 impl Slot {
     pub fn load(state: &State, key: &Bytes) -> Self {
         let (stored, found) = (Version::of(state, key), state.key_ref(key).map(|found| found.value));
-        let value = found.map(|found| Arc::new(Value::decode(Bytes::copy_from_slice(found))));
+        let value = found.map(|found| Arc::new(Value::decode(share(state, key, found))));
         let end = if stored.end_ms == 0 { PutEnd::Never } else { PutEnd::Keep };
         Self::unwritten(stored, value, found.map_or(0, <[u8]>::len), end)
     }
