@@ -16,7 +16,7 @@ impl Schedule {
             servers: if chance.percent(75) { 3 } else { 5 },
             clients: 2,
             seconds: seconds.unwrap_or(SECONDS),
-            // The longest election timeout is the default's, from which a member derives its others.
+            // The longest election timeout is the default's, and determines a member's others.
             election_ms: 250,
             heartbeat_ms: 80,
             sync_us: chance.log_uniform(100, 10_000),

@@ -263,7 +263,8 @@ impl Membership for Node {
 }
 
 impl Node {
-    /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or once `lost` resolves.
+    /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or once `lost`
+    /// resolves.
     async fn by_quorum<T>(
         &self,
         bytes: usize,

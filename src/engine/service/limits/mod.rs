@@ -5,6 +5,7 @@ pub(crate) mod budget;
 mod budget_tests;
 pub mod history_files;
 pub(crate) mod pace;
+pub(crate) mod patience;
 pub mod state_bound;
 
 use std::time::Duration;

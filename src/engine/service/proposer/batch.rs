@@ -13,12 +13,14 @@ use super::{
     errors::WriteError,
     group::{Group, Replies},
     inner::Inner,
-    patience::{PATIENCE, Patience},
     queueing::{lanes::Kind, queue::Queue},
 };
-use crate::telemetry::{
-    slow,
-    trace::{self, TraceSpan},
+use crate::{
+    limits::patience::{PATIENCE, Patience},
+    telemetry::{
+        slow,
+        trace::{self, TraceSpan},
+    },
 };
 
 /// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.

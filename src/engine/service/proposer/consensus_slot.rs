@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use ringfence_consensus::{Consensus, Leadership, Outage};
 use tokio::time::{sleep, timeout};
 
-use super::patience::Patience;
+use crate::limits::patience::Patience;
 
 /// The slot is empty before the node starts and after it stops. Clones share one slot.
 /// The reference is weak, because the node owns the replica, whose observers hold this slot.

@@ -18,15 +18,13 @@ use tokio::{
 
 use super::{
     batch::{Way, answer_all, carry},
-    cost,
     errors::WriteError,
     group::{Group, Origin, Replies, Size},
     inner::Inner,
-    patience::Patience,
-    queueing::{lanes::Kind, queue::Queue},
+    queueing::{cost, lanes::Kind, queue::Queue},
 };
 use crate::{
-    limits::{RETRY_AFTER_MS, pace::Pace},
+    limits::{RETRY_AFTER_MS, pace::Pace, patience::Patience},
     telemetry::trace::TraceSpan,
 };
 

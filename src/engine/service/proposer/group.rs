@@ -32,7 +32,7 @@ impl Origin {
 pub struct Size {
     pub requests: usize,
     pub bytes: usize,
-    /// See [`super::cost`].
+    /// See [`super::queueing::cost`].
     pub keys: usize,
 }
 

@@ -11,7 +11,8 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{patience::Patience, pauses::Pauses};
+use super::pauses::Pauses;
+use crate::limits::patience::Patience;
 
 tokio::task_local! {
     static CURRENT: Interest;

@@ -17,7 +17,6 @@ mod batch;
 mod clock;
 mod compaction;
 mod consensus_slot;
-mod cost;
 mod dispatch;
 mod errors;
 mod group;
@@ -28,7 +27,6 @@ mod leader;
 mod mistakes;
 #[cfg(test)]
 mod model_tests;
-mod patience;
 #[cfg(test)]
 mod patience_tests;
 mod pauses;
@@ -50,12 +48,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::{acknowledged::Acknowledged, pauses::Pauses};
 pub use self::{
-    clock::wall_ms,
-    consensus_slot::ConsensusSlot,
-    errors::WriteError,
-    group::Replies,
-    interest::Interest,
-    patience::{PATIENCE, Patience},
+    clock::wall_ms, consensus_slot::ConsensusSlot, errors::WriteError, group::Replies, interest::Interest,
     renewals::Renewed,
 };
 use self::{
@@ -65,6 +58,7 @@ use self::{
     queueing::{lanes::Lanes, quota::Quota},
     renewals::Renewals,
 };
+pub use crate::limits::patience::{PATIENCE, Patience};
 use crate::{
     limits::state_bound::StateBound,
     telemetry::trace::{Trace, spans},

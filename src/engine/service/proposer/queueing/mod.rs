@@ -1,5 +1,6 @@
 //! Decides which waiting writes go into the next batch, and which are refused.
 
+pub(super) mod cost;
 pub(crate) mod fairness;
 #[cfg(test)]
 mod fairness_tests;

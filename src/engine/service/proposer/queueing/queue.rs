@@ -8,11 +8,8 @@ use parking_lot::Mutex;
 use ringfence_replica::tunable;
 use tokio::{sync::Notify, time::Instant};
 
-use super::fairness::Turns;
-use crate::proposer::{
-    cost::KEYS_MAX,
-    group::{Group, Size},
-};
+use super::{cost::KEYS_MAX, fairness::Turns};
+use crate::proposer::group::{Group, Size};
 
 /// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
 /// would make urgent writes wait longer behind the entries in flight.
