@@ -73,7 +73,8 @@ impl Testbed {
     /// runs on a client machine.
     pub fn client(&self, servers: &[Server], deadline: Duration) -> Result<Client, String> {
         let endpoints = servers.iter().map(|server| self.processes.endpoint(*server));
-        Client::builder(endpoints).deadline(deadline).build().map_err(|error| error.to_string())
+        // The shared thread would renew from another network namespace than the caller's.
+        Client::builder(endpoints).deadline(deadline).without_lease_thread().build().map_err(|error| error.to_string())
     }
 
     /// Spawns `work` on a client's machine.

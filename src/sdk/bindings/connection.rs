@@ -81,7 +81,7 @@ impl Connections {
         for path in files.into_iter().flatten().filter(|path| path.exists()) {
             *path = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
         }
-        let mut builder = settings.builder().map_err(Error::from)?;
+        let mut builder = settings.builder().map_err(Error::from)?.without_lease_thread();
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }

@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::{
+    feed::Feed,
     follower::{Follower, Signals, Step},
     options::WatchOptions,
     types::WatchItem,
@@ -37,7 +38,7 @@ const ITEMS_WAITING_MAX: usize = 16;
 /// delay other watches.
 #[derive(Debug)]
 pub struct Watcher {
-    items: mpsc::Receiver<Result<Step>>,
+    items: Feed<Step>,
     next: Revision,
     progress: AtomicBool,
     signals: Arc<Signals>,
@@ -72,7 +73,7 @@ impl Client {
                 });
             }
         };
-        Ok(Watcher { items, next, progress, signals })
+        Ok(Watcher { items: Feed::new(items), next, progress, signals })
     }
 }
 
@@ -109,19 +110,11 @@ impl Watcher {
     /// Ends the watch, and discards unread items.
     pub fn close(&mut self) {
         self.items.close();
-        while self.items.try_recv().is_ok() {}
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<WatchItem>>> {
         loop {
-            let step = match std::task::ready!(self.items.poll_recv(context)) {
-                Some(Ok(step)) => step,
-                Some(Err(error)) => {
-                    self.items.close();
-                    return Poll::Ready(Some(Err(error)));
-                }
-                None => return Poll::Ready(None),
-            };
+            let Some(step) = std::task::ready!(self.items.poll(context)?) else { return Poll::Ready(None) };
             self.next = step.next;
             if *self.progress.get_mut() || !matches!(step.item, WatchItem::Progress(_)) {
                 return Poll::Ready(Some(Ok(step.item)));

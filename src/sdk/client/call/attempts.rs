@@ -98,12 +98,13 @@ impl Dispatcher {
                 continue;
             }
             let sent = Moment::now();
+            let begun = Instant::now();
             let (member, number) = (self.member(&address), attempts.made);
-            let timeout = plan.slow_attempt_timeout(number, sent.instant);
+            let timeout = plan.slow_attempt_timeout(number, begun);
             let answer = tokio::select! {
                 biased;
                 answer = ask(Attempt { member: member.clone(), number, timeout }) => Some(answer),
-                () = self.overdue(&member, &plan, number, sent.instant) => None,
+                () = self.overdue(&member, &plan, number, begun) => None,
             };
             let verdict = match answer {
                 Some(Ok(body)) => {
@@ -125,7 +126,7 @@ impl Dispatcher {
                 None => Verdict::Unknown(Trouble::member(NO_ANSWER)),
             };
             if matches!(&verdict, Verdict::NotDone(trouble) | Verdict::Unknown(trouble) if trouble.member_failed) {
-                self.unanswered(&address, sent.instant);
+                self.unanswered(&address, begun);
             }
             attempts.record_failure(&address, verdict)?;
         }

@@ -4,14 +4,12 @@
 //! doesn't. If the system has a clock that runs during suspension, a `Moment` records both local
 //! clocks. Elapsed time is then taken from the clock that has advanced further.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A point in time, read from both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
-    /// Stops while the machine is suspended. Timers use this clock.
+    /// Stops while the machine is suspended.
     pub(crate) instant: Instant,
     /// Keeps running while the machine is suspended; zero if the system has no such clock.
     pub(crate) since_boot: Duration,
@@ -19,7 +17,13 @@ pub(crate) struct Moment {
 
 impl Moment {
     pub(crate) fn now() -> Self {
-        Self { instant: Instant::now(), since_boot: since_boot() }
+        // Runtimes share a lease, and an application's test can pause the clock of one of them. So
+        // only this crate's own tests use tokio's clock.
+        #[cfg(all(test, not(madsim)))]
+        let instant = tokio::time::Instant::now().into_std();
+        #[cfg(any(not(test), madsim))]
+        let instant = Instant::now();
+        Self { instant, since_boot: since_boot() }
     }
 
     pub(crate) fn after(self, duration: Duration) -> Self {

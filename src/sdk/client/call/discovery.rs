@@ -147,8 +147,9 @@ impl Dispatcher {
 
     /// Looks for the leader in the background, unless a search is running or has just ended.
     pub(crate) fn refresh_soon(self: &Arc<Self>) {
+        let local = self.local();
         {
-            let mut refresh = self.refresh.lock();
+            let mut refresh = local.refresh.lock();
             let recent = refresh.last.is_some_and(|last| last + REFRESH_PAUSE > Instant::now());
             if refresh.running || recent {
                 return;
@@ -158,7 +159,7 @@ impl Dispatcher {
         let dispatcher = Arc::clone(self);
         tokio::spawn(async move {
             let _ = caught(dispatcher.find_leader()).await;
-            let mut refresh = dispatcher.refresh.lock();
+            let mut refresh = local.refresh.lock();
             refresh.running = false;
             refresh.last = Some(Instant::now());
         });

@@ -1,7 +1,11 @@
 //! The connections and the routing state. All clones of a client, and its background tasks, share
 //! them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::{Duration, Instant as SharedInstant},
+};
 
 use parking_lot::Mutex;
 use ringfence_proto::v1;
@@ -14,8 +18,10 @@ use super::{
     backoff::RetryPolicy,
     binding::{Binding, Known, Origin},
     error::{Error, Result},
+    pulse::Pulse,
     random::random_below,
     router::{Router, Toward},
+    runtimes::PerRuntime,
     turnstile::Turnstile,
     verdict::Trouble,
 };
@@ -29,18 +35,25 @@ const LOOKUP_POLL: Duration = Duration::from_millis(2);
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
     pub(crate) turnstile: Turnstile,
-    pool: Arc<Pool>,
+    dialer: Dialer,
+    locals: PerRuntime<Local>,
     /// Wakes the task that renews sessions, when the client has moved to another cluster.
     pub(crate) moved: Notify,
-    pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
-    pub(super) refresh: Mutex<Refresh>,
-    /// When the last background check for a rollback began.
-    pub(super) rollback_checked: Mutex<Option<Instant>>,
     router: Mutex<Router>,
     /// Lock order: lock this mutex before `router`.
     binding: Mutex<Binding>,
     /// The client uses only the configured endpoints, and ignores discovered members.
     skips_discovery: bool,
+}
+
+/// The connections, timers and background checks of one runtime.
+#[derive(Debug, Default)]
+pub(super) struct Local {
+    pool: Pool,
+    pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
+    pub(super) refresh: Mutex<Refresh>,
+    /// When the last background check for a rollback began.
+    pub(super) rollback_checked: Mutex<Option<Instant>>,
 }
 
 /// The time and result of a member's last health check. Locked during a check, so that concurrent
@@ -61,8 +74,8 @@ impl Dispatcher {
     /// [`Error::InvalidArgument`] for an invalid endpoint or an empty list.
     pub(crate) fn new(endpoints: &[String], dialer: Dialer, retry: RetryPolicy) -> Result<Self> {
         let skips_discovery = dialer.skips_discovery();
-        let pool = Arc::new(Pool::new(dialer));
-        let seeds: Result<Vec<Address>, String> = endpoints.iter().map(|endpoint| pool.address(endpoint)).collect();
+        let seeds: Result<Vec<Address>, String> =
+            endpoints.iter().map(|endpoint| Address::parse(endpoint, dialer.scheme())).collect();
         let seeds = seeds.and_then(|seeds| match seeds.is_empty() {
             true => Err("no endpoint was given".to_owned()),
             false => Ok(seeds),
@@ -72,12 +85,10 @@ impl Dispatcher {
         Ok(Self {
             retry,
             turnstile: Turnstile::new(),
-            health: Mutex::default(),
             moved: Notify::new(),
-            pool,
+            dialer,
+            locals: PerRuntime::new(),
             router: Mutex::new(Router::new(seeds, home)),
-            refresh: Mutex::default(),
-            rollback_checked: Mutex::default(),
             binding: Mutex::default(),
             skips_discovery,
         })
@@ -86,12 +97,12 @@ impl Dispatcher {
     /// Picks the next member that isn't in `tried`, or returns `None` if all were tried. A member
     /// whose name is still being looked up comes last.
     pub(crate) fn pick(&self, toward: Toward, tried: &[Address]) -> Option<Address> {
-        let first = self.router.lock().pick(toward, tried, Instant::now())?;
+        let first = self.router.lock().pick(toward, tried, SharedInstant::now())?;
         if !self.member(&first).awaits_lookup() {
             return Some(first);
         }
         let skipped = [tried, &self.awaiting_lookup()[..]].concat();
-        self.router.lock().pick(toward, &skipped, Instant::now()).or(Some(first))
+        self.router.lock().pick(toward, &skipped, SharedInstant::now()).or(Some(first))
     }
 
     /// Starts the lookups of all new members, and returns the members that still wait for theirs.
@@ -111,7 +122,22 @@ impl Dispatcher {
     }
 
     pub(crate) fn member(&self, address: &Address) -> Arc<Member> {
-        self.pool.member(address)
+        self.local().pool.member(address, &self.dialer)
+    }
+
+    pub(super) fn local(&self) -> Arc<Local> {
+        self.locals.current(Local::default)
+    }
+
+    /// The pulse of the caller's runtime.
+    pub(crate) fn pulse(&self) -> Weak<Pulse> {
+        self.local();
+        self.locals.pulse()
+    }
+
+    /// Whether the calls of any runtime have met an HTTP proxy at this address.
+    pub(crate) fn has_met_proxy(&self, address: &Address) -> bool {
+        self.locals.all().iter().any(|local| local.pool.is_proxied(address))
     }
 
     pub(super) fn addresses(&self) -> Vec<Address> {
@@ -125,7 +151,7 @@ impl Dispatcher {
 
     /// Marks the member as failed, so that calls prefer other members for a while.
     pub(super) fn rest(&self, address: &Address) {
-        self.router.lock().failed(address, Instant::now());
+        self.router.lock().failed(address, SharedInstant::now());
     }
 
     pub(super) fn was_listed(&self, address: &Address) -> bool {
@@ -139,14 +165,14 @@ impl Dispatcher {
 
     /// Whether the member has answered within this time.
     pub(super) fn answered_within(&self, address: &Address, time: Duration) -> bool {
-        self.router.lock().answered_within(address, time, Instant::now())
+        self.router.lock().answered_within(address, time, SharedInstant::now())
     }
 
     /// Records that a member has answered, and returns which cluster the member belongs to.
     pub(super) fn note(&self, address: &Address, header: Option<&v1::ResponseHeader>) -> Origin {
         let mut binding = self.binding.lock();
         let origin = binding.origin(header);
-        self.router.lock().answered_from(address, origin, Instant::now());
+        self.router.lock().answered_from(address, origin, SharedInstant::now());
         origin
     }
 
@@ -217,15 +243,15 @@ impl Dispatcher {
         {
             let mut router = self.router.lock();
             if trouble.member_failed {
-                router.failed(address, Instant::now());
+                router.failed(address, SharedInstant::now());
             } else {
-                router.answered(address, Instant::now());
+                router.answered(address, SharedInstant::now());
             }
             if trouble.no_leader {
                 router.no_leader();
             }
             if let Some(leader) = &trouble.leader
-                && let Ok(leader) = self.pool.address(leader)
+                && let Ok(leader) = Address::parse(leader, self.dialer.scheme())
             {
                 router.hint(leader);
             }
@@ -246,7 +272,7 @@ impl Dispatcher {
             return true;
         }
         let term = answer.header.map(|header| header.term).unwrap_or_default();
-        let address_of = |member: &v1::Member| self.pool.address(&member.client_address).ok();
+        let address_of = |member: &v1::Member| Address::parse(&member.client_address, self.dialer.scheme()).ok();
         let leader = answer
             .members
             .iter()
@@ -259,7 +285,7 @@ impl Dispatcher {
             router.learn(term, members, leader);
             router.addresses()
         };
-        self.pool.keep_only(&addresses);
+        self.locals.all().iter().for_each(|local| local.pool.keep_only(&addresses));
         // Look the names up now, so that a failover doesn't wait for a name server.
         self.awaiting_lookup();
         known

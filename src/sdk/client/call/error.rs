@@ -125,6 +125,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error for a background task that has ended with its runtime.
+    pub(crate) fn runtime_gone(task: &str) -> Self {
+        Error::InvalidArgument { message: format!("the tokio runtime that {task} has shut down") }
+    }
+
     /// Whether the same call may succeed later without any change, and is safe to repeat.
     pub fn is_transient(&self) -> bool {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })

@@ -52,7 +52,7 @@ impl Dispatcher {
     }
 
     async fn check_health(&self, address: &Address) -> bool {
-        let last = self.health.lock().entry(address.clone()).or_default().clone();
+        let last = self.local().health.lock().entry(address.clone()).or_default().clone();
         let mut last = last.lock().await;
         if let Some((asked, answer)) = *last
             && asked + PERIOD / 2 > Instant::now()

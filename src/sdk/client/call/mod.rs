@@ -6,7 +6,8 @@
 //! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
 //! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
 //! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
-//! `indirect` deals with proxies and balancers.
+//! `indirect` deals with proxies and balancers. `runtimes` gives each tokio runtime its own
+//! connections, and `pulse` shows whether a runtime still runs.
 
 mod attempts;
 mod backoff;
@@ -23,9 +24,11 @@ mod indirect;
 mod panics;
 mod patience;
 mod plan;
+mod pulse;
 mod random;
 mod rollback;
 mod router;
+mod runtimes;
 mod turnstile;
 mod verdict;
 
@@ -43,6 +46,7 @@ pub use freshness::Freshness;
 pub use ids::{Revision, SessionId, Token};
 pub(crate) use panics::caught;
 pub(crate) use plan::{Plan, Safety};
+pub(crate) use pulse::Pulse;
 pub(crate) use random::random_number;
 pub(crate) use router::Toward;
 pub(crate) use turnstile::Turn;

@@ -26,7 +26,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(1500);
 impl Dispatcher {
     /// Checks in the background whether the cluster went back, unless a check has just begun.
     pub(super) fn suspect_rollback(self: &Arc<Self>, address: &Address) {
-        let (mut checked, now) = (self.rollback_checked.lock(), Instant::now());
+        let local = self.local();
+        let (mut checked, now) = (local.rollback_checked.lock(), Instant::now());
         if checked.is_some_and(|checked| checked + CHECK_PAUSE > now) {
             return;
         }

@@ -12,9 +12,7 @@
 //!   the search for the leader gets an answer there, except for one attempt at the leader.
 //! - If members name different leaders, the router believes the member with the higher Raft term.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::binding::Origin;
 use crate::wire::Address;
@@ -241,8 +239,8 @@ mod tests {
         router.pick(toward, &addresses(tried), now)
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn reads_stay_at_home_and_writes_go_to_the_leader() {
+    #[test]
+    fn reads_stay_at_home_and_writes_go_to_the_leader() {
         let now = Instant::now();
         let mut router = router();
         assert_eq!(pick(&router, Toward::Leader, &[], now), Some(at("b")));
@@ -253,8 +251,8 @@ mod tests {
         assert_eq!(pick(&router, Toward::Leader, &["a", "b", "c"], now), None);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_failed_member_is_avoided_for_longer_each_time_but_used_if_all_have_failed() {
+    #[test]
+    fn a_failed_member_is_avoided_for_longer_each_time_but_used_if_all_have_failed() {
         let now = Instant::now();
         let mut router = router();
         router.failed(&at("b"), now);
@@ -269,8 +267,8 @@ mod tests {
         assert_eq!(pick(&router, Toward::Home, &[], later), Some(at("b")));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_member_list_from_an_older_term_is_ignored() {
+    #[test]
+    fn a_member_list_from_an_older_term_is_ignored() {
         let now = Instant::now();
         let mut router = router();
         router.learn(5, addresses(&["a", "b", "c"]), Some(at("a")));
@@ -281,8 +279,8 @@ mod tests {
         assert_eq!(router.leader(), None);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn behind_a_balancer_only_the_leaders_unproven_address_costs_an_attempt() {
+    #[test]
+    fn behind_a_balancer_only_the_leaders_unproven_address_costs_an_attempt() {
         let now = Instant::now();
         let mut router = Router::new(addresses(&["balancer"]), 0);
         router.answered_from(&at("balancer"), Origin::Own, now);

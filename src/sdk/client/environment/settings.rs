@@ -21,8 +21,7 @@ const PEM_BYTES_MAX: u64 = 1 << 20;
 
 impl Client {
     /// Makes a client that finds the cluster as the command line does: see [`Settings`] for the
-    /// variables. The client doesn't connect until its first call. Must be called within a tokio
-    /// runtime.
+    /// variables. The client doesn't connect until its first call.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`], which names the variable or file that can't be used.

@@ -17,7 +17,7 @@ use tokio::{
 use tokio_stream::StreamExt as _;
 
 use crate::{
-    api::{Claim, LeaderView, copy, leader_view},
+    api::{Claim, Feed, LeaderView, copy, leader_view},
     call::{
         Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Turn, Verdict, caught,
         classify,
@@ -70,7 +70,7 @@ impl Election {
             moves: 0,
         };
         tokio::spawn(task.run());
-        Observer { views }
+        Observer { views: Feed::new(views) }
     }
 
     /// Changes the leader's published value. `session` and `token` identify the leader's claim.
@@ -100,7 +100,7 @@ impl Election {
 /// A stream of an election's leaders. From [`Election::observe`]. Also a [`futures::Stream`].
 #[derive(Debug)]
 pub struct Observer {
-    views: mpsc::Receiver<Result<LeaderView>>,
+    views: Feed<LeaderView>,
 }
 
 impl Observer {
@@ -109,7 +109,7 @@ impl Observer {
     /// # Errors
     /// A refusal, which ends the stream. During an outage the observer keeps retrying.
     pub async fn next(&mut self) -> Option<Result<LeaderView>> {
-        self.views.recv().await
+        std::future::poll_fn(|context| self.views.poll(context)).await
     }
 }
 
@@ -117,7 +117,7 @@ impl Stream for Observer {
     type Item = Result<LeaderView>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.views.poll_recv(context)
+        self.views.poll(context)
     }
 }
 

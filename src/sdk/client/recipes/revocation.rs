@@ -5,10 +5,10 @@
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::observable::Observable;
 use crate::{

@@ -15,7 +15,7 @@ use ringfence_proto::v1;
 use tokio::{
     sync::{
         Mutex, OwnedRwLockReadGuard, RwLock,
-        mpsc::{UnboundedReceiver, UnboundedSender},
+        mpsc::{self, UnboundedReceiver, UnboundedSender},
     },
     time::{Instant, sleep},
 };
@@ -106,25 +106,30 @@ struct Cleaner {
 /// A guard that a cleanup holds during its first attempt. Flushes wait until the guard is dropped.
 type FirstAttempt = Option<OwnedRwLockReadGuard<()>>;
 
-/// Starts the cleanups from the queue, until the client is gone.
+/// Runs the cleanups from the queue, until the client is gone and all of them have ended.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
     let cleaner = Arc::new(Cleaner { dispatcher, turn: Mutex::default(), orphaned: OnceLock::new() });
     // Each cleanup holds a read lock during its first attempt. A flush takes the write lock, and so
     // waits for those attempts. Before that, the flush installs a new `RwLock` for later cleanups,
     // so that it doesn't delay them.
     let mut running = Arc::new(RwLock::new(()));
+    let (unfinished, mut all_finished) = mpsc::channel::<()>(1);
     while let Some(cleanup) = queue.recv().await {
         let earlier = matches!(cleanup, Cleanup::Flush(_)).then(|| std::mem::take(&mut running));
         let first_attempt = running.clone().read_owned().await;
         let cleaner = cleaner.clone();
+        let unfinished = unfinished.clone();
         tokio::spawn(async move {
             if let Some(earlier) = earlier {
                 drop(earlier.write().await);
             }
             cleaner.clean_up(cleanup, Some(first_attempt)).await;
+            drop(unfinished);
         });
     }
     let _ = cleaner.orphaned.set(Instant::now());
+    drop(unfinished);
+    all_finished.recv().await;
 }
 
 impl Cleaner {

@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
@@ -15,10 +15,11 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     cleanup::{self, Cleanup, CleanupGuard},
-    renewer::{Renewer, RenewerCommand},
+    commands::{self, CommandSender, RenewerCommand},
+    renewer::Renewer,
 };
 use crate::{
-    call::{Answer, Dispatcher, Error, Failure, Freshness, Plan, Result, RetryPolicy, Revision, Safety},
+    call::{Answer, Dispatcher, Error, Failure, Freshness, Plan, Pulse, Result, RetryPolicy, Revision, Safety},
     wire::{Credentials, Dialer, TlsOptions, Traces, UnaryRequest},
 };
 
@@ -38,6 +39,27 @@ pub struct ClientBuilder {
     tls: Option<TlsOptions>,
     credentials: Option<Credentials>,
     traces: Traces,
+    renewals: Renewals,
+    max_blocking: Option<Duration>,
+}
+
+/// Where a client renews and closes its sessions.
+#[derive(Clone, Copy, Debug)]
+enum Renewals {
+    OnThread,
+    OnRuntime,
+}
+
+impl Renewals {
+    fn spawn(self, task: impl Future<Output = ()> + Send + 'static) -> Result<()> {
+        #[cfg(not(madsim))]
+        if matches!(self, Self::OnThread) {
+            let failed = |error| Error::Unavailable { message: format!("the client can't start its thread: {error}") };
+            return super::thread::spawn(task).map_err(failed);
+        }
+        tokio::spawn(task);
+        Ok(())
+    }
 }
 
 impl ClientBuilder {
@@ -91,23 +113,38 @@ impl ClientBuilder {
         self
     }
 
+    /// How long a holder may block before it counts as hung; six TTLs by default. The client then
+    /// stops renewing its session, which expires. `Duration::MAX` means no limit.
+    pub fn max_blocking(mut self, limit: Duration) -> Self {
+        self.max_blocking = Some(limit);
+        self
+    }
+
+    /// Starts no thread, and renews leases on the tokio runtime that calls `build`. A blocking call
+    /// on that runtime can then cost a lease, and the client opens no session after its shutdown.
+    pub fn without_lease_thread(mut self) -> Self {
+        self.renewals = Renewals::OnRuntime;
+        self
+    }
+
     /// Makes the client. The client connects only when it needs to, so this succeeds even if no
-    /// member can be reached. Must be called within a tokio runtime.
+    /// member can be reached. The client works in any tokio runtime, and in several at once.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint, for unusable TLS files, and for
-    /// `https://` without TLS.
+    /// `https://` without TLS. [`Error::Unavailable`] if the system refuses a thread.
     pub fn build(self) -> Result<Client> {
         let dialer = Dialer::new(self.connect_timeout, self.tls, self.credentials, self.traces);
         let dialer = dialer.map_err(|message| Error::InvalidArgument { message })?;
         let dispatcher = Arc::new(Dispatcher::new(&self.endpoints, dialer, self.retry)?);
         let (cleanups, cleanups_due) = mpsc::unbounded_channel();
-        let (commands, commands_due) = mpsc::unbounded_channel();
-        let renewer = Renewer::new(dispatcher.clone(), commands_due, cleanups.downgrade());
-        tokio::spawn(cleanup::run(dispatcher.clone(), cleanups_due));
-        tokio::spawn(renewer.run());
+        let (commands, commands_due) = commands::channel();
+        let renewer = Renewer::new(dispatcher.clone(), commands_due, cleanups.downgrade(), self.max_blocking);
+        self.renewals.spawn(cleanup::run(dispatcher.clone(), cleanups_due))?;
+        self.renewals.spawn(renewer.run())?;
+        let home = dispatcher.pulse();
         Ok(Client {
-            shared: Arc::new(Shared { dispatcher, cleanups, commands, level: AtomicU32::new(0) }),
+            shared: Arc::new(Shared { dispatcher, cleanups, commands, home, level: AtomicU32::new(0) }),
             deadline: self.deadline,
             freshness: Freshness::Linearizable,
         })
@@ -128,7 +165,9 @@ pub struct Client {
 struct Shared {
     dispatcher: Arc<Dispatcher>,
     cleanups: mpsc::UnboundedSender<Cleanup>,
-    commands: mpsc::UnboundedSender<RenewerCommand>,
+    commands: CommandSender,
+    /// The pulse of the runtime in which the client was built.
+    home: Weak<Pulse>,
     /// The highest feature level that the cluster is known to have. It never decreases.
     level: AtomicU32,
 }
@@ -160,6 +199,8 @@ impl Client {
             tls: None,
             credentials: None,
             traces: Traces::default(),
+            renewals: Renewals::OnThread,
+            max_blocking: None,
         }
     }
 
@@ -255,8 +296,18 @@ impl Client {
     }
 
     pub(super) fn send_to_renewer(&self, command: RenewerCommand) {
-        // Sending fails only if the renewer's runtime is gone. The leases then run out.
-        let _ = self.shared.commands.send(command);
+        self.shared.commands.send(command);
+    }
+
+    /// Refuses to open a session that nothing would renew.
+    pub(super) fn require_renewer(&self) -> Result<()> {
+        if self.shared.commands.is_closed() { Err(Error::runtime_gone("renews this client's leases")) } else { Ok(()) }
+    }
+
+    /// The pulses for a session that the caller opens. The client's first runtime is among them,
+    /// because a program may keep that one free in order to block another.
+    pub(super) fn pulses(&self) -> Vec<Weak<Pulse>> {
+        vec![self.dispatcher().pulse(), self.shared.home.clone()]
     }
 }
 

@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use super::{
     cleanup::Cleanup,
     client::Client,
+    commands::RenewerCommand,
     lease::{Lease, Loss},
-    renewer::RenewerCommand,
 };
 use crate::{
     call::{Error, Failure, Moment, Result, Safety, SessionId},
@@ -104,6 +104,7 @@ impl Client {
         options: &SessionOptions,
         left: Option<Duration>,
     ) -> Result<Session> {
+        self.require_renewer()?;
         // A retry may leave an unused session behind, which expires by itself.
         let plan = self.write("open session", Safety::Idempotent).within(left);
         let answer = self.call(plan, options.request()).await.map_err(not_opened)?;
@@ -115,6 +116,7 @@ impl Client {
     pub(super) fn adopt(&self, id: SessionId, ttl_ms: u64, sent: Moment) -> Session {
         let ttl = Duration::from_millis(ttl_ms);
         let lease = Arc::new(Lease::new(id, ttl, sent));
+        lease.set_pulses(self.pulses());
         #[cfg(madsim)]
         crate::call::report_renewal(id, ttl, sent, lease.remaining());
         let session = Session {

@@ -9,12 +9,15 @@
 //! A lapsed lease never comes back, even if the cluster has kept the session, because the
 //! application may already have reacted to the loss.
 
-use std::time::Duration;
+use std::{
+    sync::Weak,
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::Instant};
+use tokio::sync::Notify;
 
-use crate::call::{Moment, SessionId, Token};
+use crate::call::{Moment, Pulse, SessionId, Token};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
 /// The longest time that `limit_renewals` honours. A longer time could overflow the clocks.
@@ -65,6 +68,8 @@ pub(crate) struct Lease {
     /// The tokens of the session's claims, sorted, and when the renewal that listed them was sent.
     claims: Mutex<Option<(Vec<Token>, Instant)>>,
     claims_listed: Notify,
+    /// The tasks that show whether the holder still runs.
+    pulses: Mutex<Vec<Weak<Pulse>>>,
 }
 
 #[derive(Debug)]
@@ -87,7 +92,18 @@ impl Lease {
             ended: Notify::new(),
             claims: Mutex::default(),
             claims_listed: Notify::new(),
+            pulses: Mutex::default(),
         }
+    }
+
+    pub(crate) fn set_pulses(&self, pulses: Vec<Weak<Pulse>>) {
+        *self.pulses.lock() = pulses;
+    }
+
+    /// How long none of the holder's pulses has answered. A runtime that has shut down doesn't
+    /// hang, so it doesn't count.
+    pub(super) fn holder_silence(&self) -> Duration {
+        self.pulses.lock().iter().filter_map(|pulse| Some(pulse.upgrade()?.silence())).min().unwrap_or_default()
     }
 
     /// Records all claims that the answer to a renewal has listed, which was sent at `sent`.
@@ -227,11 +243,11 @@ impl Lease {
             if let Some(how) = self.over() {
                 return how;
             }
-            let until = self.state.lock().until.instant;
+            let left = self.state.lock().until.instant.saturating_duration_since(Moment::now().instant);
             tokio::select! {
                 biased;
                 () = &mut ended => {}
-                () = tokio::time::sleep_until(until) => {}
+                () = tokio::time::sleep(left) => {}
             }
         }
     }

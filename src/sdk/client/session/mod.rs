@@ -2,15 +2,19 @@
 //!
 //! A [`Client`] has two background tasks. The [`Renewer`](renewer) keeps all sessions alive on one
 //! stream, and a [`Lease`](lease) tracks how long each session is certainly alive. The other task
-//! closes dropped sessions and releases dropped claims ([`Cleanup`]).
+//! closes dropped sessions and releases dropped claims ([`Cleanup`]). Both run on the `thread`,
+//! apart from the application's runtime.
 
 mod cleanup;
 mod client;
+mod commands;
 mod handle;
 mod lease;
 mod opening;
 mod renewer;
 mod schedule;
+#[cfg(not(madsim))]
+mod thread;
 
 pub(crate) use cleanup::{Cleanup, CleanupGuard};
 pub use client::{Client, ClientBuilder, LOCAL_ENDPOINTS};

@@ -53,6 +53,7 @@ impl Client {
         first: FirstClaims,
         left: Option<Duration>,
     ) -> Result<(Session, Vec<v1::Claim>)> {
+        self.require_renewer()?;
         // A random id with sixteen hex digits and no sign bit, like the ids that members pick.
         let session = (random_number() >> 1) | (1 << 60);
         let mut unanswered = self.clean_up_later(Cleanup::Abandon { session });

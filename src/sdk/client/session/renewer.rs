@@ -28,6 +28,7 @@ use tonic::{Response, Status};
 
 use super::{
     cleanup::Cleanup,
+    commands::{Commands, RenewerCommand},
     lease::{Lease, Loss, drift_allowance, renewal_period},
     schedule::Schedule,
 };
@@ -47,19 +48,11 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 const INDIRECT_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// An overdue stream stays open at most this long, which bounds their number in an outage.
 const LATENESS_MAX: Duration = Duration::from_secs(30);
+/// By default, a holder that is blocked for this many TTLs counts as hung.
+const BLOCKED_TTLS_MAX: u32 = 6;
 
 type Requests = mpsc::Sender<v1::SessionRenewRequest>;
 type Answers = BoxStream<'static, Result<v1::SessionRenewResponse, Status>>;
-
-/// A command for the renewer.
-#[derive(Debug)]
-pub(crate) enum RenewerCommand {
-    Begin(Arc<Lease>),
-    /// Renews the session now. The renewer sends on the channel when the renewal is acknowledged,
-    /// or drops the channel if the session ends.
-    Renew(SessionId, oneshot::Sender<()>),
-    Stop(SessionId),
-}
 
 struct RenewedLease {
     lease: Arc<Lease>,
@@ -77,8 +70,9 @@ struct Pending {
 
 pub(crate) struct Renewer {
     dispatcher: Arc<Dispatcher>,
-    commands: mpsc::UnboundedReceiver<RenewerCommand>,
+    commands: Commands,
     cleanups: mpsc::WeakUnboundedSender<Cleanup>,
+    max_blocking: Option<Duration>,
     leases: BTreeMap<SessionId, RenewedLease>,
     /// Has the same sessions as `leases`.
     schedule: Schedule,
@@ -102,16 +96,18 @@ enum StreamEnd {
 }
 
 impl Renewer {
-    pub(crate) fn new(
+    pub(super) fn new(
         dispatcher: Arc<Dispatcher>,
-        commands: mpsc::UnboundedReceiver<RenewerCommand>,
+        commands: Commands,
         cleanups: mpsc::WeakUnboundedSender<Cleanup>,
+        max_blocking: Option<Duration>,
     ) -> Self {
         let backoff = Backoff::new(&dispatcher.retry);
         Self {
             dispatcher,
             commands,
             cleanups,
+            max_blocking,
             leases: BTreeMap::new(),
             schedule: Schedule::default(),
             pending: BTreeMap::new(),
@@ -141,8 +137,8 @@ impl Renewer {
         loop {
             if self.leases.is_empty() {
                 self.late.clear();
-                match self.commands.recv().await {
-                    Some(command) => self.handle(command),
+                match self.commands.next_batch().await {
+                    Some(batch) => self.handle_all(batch),
                     None => return,
                 }
                 continue;
@@ -185,6 +181,10 @@ impl Renewer {
         }
     }
 
+    fn handle_all(&mut self, batch: Vec<RenewerCommand>) {
+        batch.into_iter().for_each(|command| self.handle(command));
+    }
+
     fn handle(&mut self, command: RenewerCommand) {
         match command {
             RenewerCommand::Begin(lease) => {
@@ -218,8 +218,8 @@ impl Renewer {
                 Some(due) => {
                     tokio::select! {
                         biased;
-                        command = self.commands.recv() => match command {
-                            Some(command) => self.handle(command),
+                        batch = self.commands.next_batch() => match batch {
+                            Some(batch) => self.handle_all(batch),
                             None => return StreamEnd::Ended,
                         },
                         () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
@@ -240,14 +240,8 @@ impl Renewer {
             };
             tokio::select! {
                 biased;
-                command = self.commands.recv() => match command {
-                    Some(command) => {
-                        self.handle(command);
-                        // Batch all queued commands into one message.
-                        while let Ok(command) = self.commands.try_recv() {
-                            self.handle(command);
-                        }
-                    }
+                batch = self.commands.next_batch() => match batch {
+                    Some(batch) => self.handle_all(batch),
                     None => return StreamEnd::Ended,
                 },
                 answer = answers.try_next() => match answer {
@@ -314,13 +308,14 @@ impl Renewer {
     /// renewals then stay due.
     fn send_due(&mut self, address: &Address, sender: &Requests) -> bool {
         self.drop_lost();
-        let is_indirect = self.dispatcher.has_balancer() || self.dispatcher.member(address).is_proxied();
+        let is_indirect = self.dispatcher.has_balancer() || self.dispatcher.has_met_proxy(address);
         let answer_time_max = if is_indirect { INDIRECT_ANSWER_TIME_MAX } else { ANSWER_TIME_MAX };
-        let now = Moment::now();
+        let sent = Moment::now();
+        let now = Instant::now();
         let due: Vec<SessionId> = self
             .leases
             .iter()
-            .filter(|(id, entry)| self.schedule.is_due(**id, now.instant + renewal_period(entry.lease.ttl) / 4))
+            .filter(|(id, entry)| self.schedule.is_due(**id, now + renewal_period(entry.lease.ttl) / 4))
             .map(|(id, _)| *id)
             .collect();
         for ids in due.chunks(crate::wire::tunable("client-renewal-ids", SESSIONS_PER_MESSAGE_MAX)) {
@@ -333,12 +328,12 @@ impl Renewer {
             for id in ids {
                 let Some(entry) = self.leases.get(id) else { continue };
                 let ttl = entry.lease.ttl;
-                self.schedule.set(*id, now.instant + renewal_period(ttl));
+                self.schedule.set(*id, now + renewal_period(ttl));
                 ttl_min = ttl_min.min(ttl);
             }
-            let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, answer_time_max);
+            let answer_by = now + (ttl_min / 3).clamp(ANSWER_TIME_MIN, answer_time_max);
             permit.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
-            self.pending.insert(self.messages, Pending { sent: now, answer_by, ids: ids.to_vec() });
+            self.pending.insert(self.messages, Pending { sent, answer_by, ids: ids.to_vec() });
         }
         true
     }
@@ -381,9 +376,9 @@ impl Renewer {
         }
     }
 
-    /// Stops renewing sessions that have ended or reached their hold limit. A session whose lease
-    /// lapsed in the client may still be alive in the cluster, so the renewer closes such a session
-    /// to free its locks at once.
+    /// Stops renewing sessions that have ended or reached their hold limit, or whose holder hangs.
+    /// A session whose lease lapsed in the client may still be alive in the cluster, so the renewer
+    /// closes such a session to free its locks at once.
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
         let lost = self.leases.extract_if(.., |id, entry| {
@@ -399,10 +394,22 @@ impl Renewer {
                 let ttl = entry.lease.ttl;
                 let _ = cleanups.send(Cleanup::Close { session: *id, ttl });
             }
-            over.is_some()
+            over.is_some() || hangs(&entry.lease, self.max_blocking)
         });
         lost.for_each(|(id, _)| self.schedule.remove(id));
     }
+}
+
+/// Whether the holder has been blocked for too long. Its session must then expire, and not be
+/// closed, because the holder may count on the rest of its lease.
+fn hangs(lease: &Lease, max_blocking: Option<Duration>) -> bool {
+    let blocked = lease.holder_silence();
+    let hangs = blocked > max_blocking.unwrap_or(lease.ttl * BLOCKED_TTLS_MAX);
+    if hangs {
+        let session = format!("{:016x}", lease.id);
+        tracing::warn!(session, ?blocked, "the holder is blocked beyond `max_blocking`, so its session will expire");
+    }
+    hangs
 }
 
 /// Fails unless the renewer may act on this member's answer.

@@ -1,4 +1,4 @@
-//! The members that this client has connections to.
+//! The members that one runtime of a client has connections to.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,31 +6,25 @@ use parking_lot::Mutex;
 
 use super::{address::Address, dial::Dialer, member::Member};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Pool {
-    dialer: Dialer,
     members: Mutex<BTreeMap<Address, Arc<Member>>>,
 }
 
 impl Pool {
-    pub(crate) fn new(dialer: Dialer) -> Self {
-        Self { dialer, members: Mutex::default() }
-    }
-
-    /// Parses an endpoint from the configuration or from a member list.
-    pub(crate) fn address(&self, endpoint: &str) -> Result<Address, String> {
-        Address::parse(endpoint, self.dialer.scheme())
-    }
-
     /// Returns the connections to the member at this address. Must be called within the runtime.
-    pub(crate) fn member(&self, address: &Address) -> Arc<Member> {
+    pub(crate) fn member(&self, address: &Address, dialer: &Dialer) -> Arc<Member> {
         let mut members = self.members.lock();
         if let Some(member) = members.get(address) {
             return member.clone();
         }
-        let member = Arc::new(Member::new(address.clone(), self.dialer.clone()));
+        let member = Arc::new(Member::new(address.clone(), dialer.clone()));
         members.insert(address.clone(), member.clone());
         member
+    }
+
+    pub(crate) fn is_proxied(&self, address: &Address) -> bool {
+        self.members.lock().get(address).is_some_and(|member| member.is_proxied())
     }
 
     /// Drops the connections to members that aren't in `addresses`. Calls that are already open on

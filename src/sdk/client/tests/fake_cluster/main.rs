@@ -11,5 +11,6 @@ mod patience;
 mod persistence;
 mod proclaiming;
 mod retries;
+mod runtimes;
 mod waits;
 mod watches;

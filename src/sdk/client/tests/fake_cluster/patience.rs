@@ -21,3 +21,12 @@ pub async fn until(fake: &FakeCluster, holds: impl Fn(&FakeCluster) -> bool) {
     })
     .await;
 }
+
+/// Like [`until`], but blocks the caller's thread.
+pub fn block_until(holds: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < PATIENCE, "the test waited in vain");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}

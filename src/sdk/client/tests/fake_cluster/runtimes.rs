@@ -1,0 +1,74 @@
+//! The client beside runtimes that block, hang, shut down or pause their clock.
+
+use std::time::{Duration, Instant};
+
+use ringfence_client::{Loss, WatchOptions};
+use ringfence_client_fake::{builder, cluster, connected};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::patience::{block_until, within};
+
+/// Short enough to outwait, and long enough for a busy machine.
+const TTL: Duration = Duration::from_secs(6);
+const LONG_TTL: Duration = Duration::from_secs(600);
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+#[tokio::test]
+async fn a_blocked_runtime_keeps_its_lock_and_still_releases_it() {
+    let (fake, _nodes, client) = connected().await;
+    let guard = client.lock("l").ttl(TTL).acquire().await.unwrap();
+    let began = Instant::now();
+    block_until(|| began.elapsed() > TTL);
+    assert!(guard.is_valid());
+    drop(guard);
+    block_until(|| fake.queue(b"l").is_empty());
+}
+
+#[tokio::test]
+async fn a_hung_runtime_loses_its_lock() {
+    let (_fake, nodes) = cluster();
+    let client = builder(&nodes).max_blocking(Duration::from_millis(1)).build().unwrap();
+    let guard = client.lock("l").ttl(TTL / 2).acquire().await.unwrap();
+    block_until(|| !guard.is_valid());
+    assert_eq!(guard.lost().await, Loss::Lapsed);
+}
+
+#[test]
+fn a_client_works_beside_an_idle_runtime_and_after_its_shutdown() {
+    let (fake, nodes) = cluster();
+    let first = runtime();
+    let client = first.block_on(async { builder(&nodes).build().unwrap() });
+    let guard = first.block_on(client.lock("l").ttl(LONG_TTL).acquire()).unwrap();
+    let mut watcher = first.block_on(client.watch(WatchOptions::key("k"))).unwrap();
+    runtime().block_on(client.kv().put("k", "v")).unwrap();
+    drop(first);
+    runtime().block_on(within(async {
+        guard.session().renew().await.unwrap();
+        guard.release().await.unwrap();
+        assert!(watcher.next().await.unwrap().unwrap_err().to_string().contains("has shut down"));
+        assert!(watcher.next().await.is_none());
+    }));
+    assert!(fake.queue(b"l").is_empty());
+}
+
+#[test]
+fn without_the_thread_a_client_refuses_sessions_after_the_shutdown() {
+    let (_fake, nodes) = cluster();
+    let client = runtime().block_on(async { builder(&nodes).without_lease_thread().build().unwrap() });
+    let error = runtime().block_on(within(client.lock("l").acquire())).unwrap_err();
+    assert!(error.to_string().contains("has shut down"), "{error}");
+}
+
+#[tokio::test]
+async fn a_lease_ignores_the_paused_clock_of_a_test() {
+    let (_fake, _nodes, client) = connected().await;
+    let guard = client.lock("l").ttl(LONG_TTL).acquire().await.unwrap();
+    tokio::time::pause();
+    tokio::time::advance(LONG_TTL * 2).await;
+    tokio::time::resume();
+    guard.session().renew().await.unwrap();
+    assert!(guard.is_valid());
+}
