@@ -60,6 +60,12 @@ struct Status {
     error: Option<Error>,
 }
 
+impl Status {
+    fn refusal(&self) -> Option<Error> {
+        self.error.clone().filter(|error| !error.is_transient())
+    }
+}
+
 struct Contents<T> {
     /// A key keeps its value if the next one is unreadable.
     keeps_last: bool,
@@ -149,6 +155,19 @@ impl<T> View<T> {
         self.error().filter(|_| !self.is_loaded()).map_or(Ok(()), Err)
     }
 
+    /// Like [`View::loaded`], but waits through any outage, as when a service starts before its
+    /// cluster. Cancel safe.
+    ///
+    /// # Errors
+    /// The cluster's refusal of the watch. The view keeps trying.
+    pub async fn ready(&self) -> Result<()> {
+        let mut status = self.shared.status.subscribe();
+        match status.wait_for(|status| status.revision.is_some() || status.refusal().is_some()).await {
+            Ok(status) if status.revision.is_none() => status.refusal().map_or(Ok(()), Err),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the first contents have arrived.
     pub fn is_loaded(&self) -> bool {
         self.shared.status.borrow().revision.is_some()
@@ -230,11 +249,10 @@ impl<T> View<T> {
     /// Like [`View::changed`], but fails once the cluster refuses the watch with a permanent error.
     pub(crate) async fn changed_or_refused(&mut self) -> Result<()> {
         let mut status = self.shared.status.subscribe();
-        let refusal = |status: &Status| status.error.clone().filter(|error| !error.is_transient());
         tokio::select! {
             biased;
             () = self.changed() => Ok(()),
-            Ok(status) = status.wait_for(|status| refusal(status).is_some()) => refusal(&status).map_or(Ok(()), Err),
+            Ok(status) = status.wait_for(|status| status.refusal().is_some()) => status.refusal().map_or(Ok(()), Err),
         }
     }
 
