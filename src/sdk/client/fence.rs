@@ -1,11 +1,11 @@
 //! SQL that makes PostgreSQL and MySQL refuse the writes of a lock's former owners.
 //!
 //! Install the table `ringfence_fences` and the routine `ringfence_fence` once per database. Then
-//! call [`LockGuard::fence`] first in each transaction:
+//! call [`HeldLock::fence_with`] first in each transaction:
 //!
 //! ```text
 //! let tx = database.transaction().await?;
-//! guard.fence(async |sql| tx.batch_execute(&sql).await, Database::Postgres).await?;
+//! lock.fence_with(|sql| tx.batch_execute(sql), Database::Postgres).await?;
 //! tx.execute("UPDATE orders SET …", &[]).await?;
 //! tx.commit().await?;
 //! ```
@@ -27,7 +27,7 @@ use std::time::Duration;
 use crate::{
     api::{Claim, LockMode},
     call::Error,
-    recipes::LockGuard,
+    recipes::{HeldLock, LockGuard},
 };
 
 /// The SQLSTATE with which both databases refuse a stale token.
@@ -232,7 +232,7 @@ impl Database {
     }
 }
 
-/// Why [`LockGuard::fence`] failed. Roll the transaction back.
+/// Why a fence failed. Roll the transaction back.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FenceError<E> {
@@ -246,11 +246,55 @@ pub enum FenceError<E> {
     /// Any other error of the driver.
     #[error("the fence's check failed: {0}")]
     Database(#[source] E),
+    /// The database lacks the routine or its table.
+    #[error("this database lacks ringfence_fence; install the output of `ringfence fence sql`")]
+    NotInstalled(#[source] E),
+}
+
+impl HeldLock {
+    /// Makes sure that the caller's transaction can't commit after one of a later holder. Call it
+    /// first in the transaction.
+    ///
+    /// `execute` runs a batch of statements there, without preparing it, and must fail if any of
+    /// them does. That is `batch_execute` in tokio-postgres, and `Executor::execute` in sqlx.
+    ///
+    /// # Errors
+    /// See [`FenceError`].
+    pub async fn fence_with<'a, T, E, F>(
+        &'a self,
+        execute: impl FnOnce(&'a str) -> F,
+        database: Database,
+    ) -> Result<(), FenceError<E>>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: std::error::Error + 'static,
+    {
+        let checks = database.checks(self.claims(), self.session().ttl()).map_err(FenceError::Lock)?;
+        let batch = self.fences()[database as usize].get_or_init(|| match database {
+            Database::Postgres => format!("{MARK}; {VERIFY}; {}", checks.join("; ")),
+            // MySQL goes on after a failed check, so no driver may overlook it among later results.
+            Database::Mysql => format!("{}; {MARK}; {VERIFY}", checks.join("; ")),
+        });
+        self.require_held().map_err(FenceError::Lock)?;
+        execute(batch).await.map_err(|error| self.explain(error))?;
+        // The check may have waited for a former holder's transaction.
+        self.require_held().map_err(FenceError::Lock)
+    }
+
+    fn explain<E: std::error::Error + 'static>(&self, error: E) -> FenceError<E> {
+        let says = |words| cause_with(&error, words).is_some();
+        match cause_with(&error, STALE_MESSAGE) {
+            Some(message) => FenceError::Lock(Error::NotHeld { token: self.token(), message }),
+            None if says("SAVEPOINT") => FenceError::NoTransaction(error),
+            None if says("ringfence_fence") && says(" exist") => FenceError::NotInstalled(error),
+            None => FenceError::Database(error),
+        }
+    }
 }
 
 impl LockGuard {
-    /// Makes sure that the caller's transaction can't commit after one of a later holder. Call it
-    /// first in the transaction. `execute` runs one statement there, without preparing it.
+    /// Like [`HeldLock::fence_with`], but `execute` runs one statement at a time. This future isn't
+    /// `Send`, so it doesn't compile in a spawned task or a request's handler.
     ///
     /// # Errors
     /// See [`FenceError`].
@@ -266,15 +310,17 @@ impl LockGuard {
         execute(MARK.to_owned()).await.map_err(FenceError::NoTransaction)?;
         execute(VERIFY.to_owned()).await.map_err(FenceError::NoTransaction)?;
         for check in checks {
-            execute(check).await.map_err(|error| refusal(&error).map_or(FenceError::Database(error), lost))?;
+            execute(check)
+                .await
+                .map_err(|error| cause_with(&error, STALE_MESSAGE).map_or(FenceError::Database(error), lost))?;
         }
         // The check may have waited for a former holder's transaction.
         require_held()
     }
 }
 
-/// Finds the routine's refusal among an error's causes.
-fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+/// Finds the message with these words among an error's causes.
+fn cause_with(error: &(dyn std::error::Error + 'static), words: &str) -> Option<String> {
     let causes = std::iter::successors(Some(error), |error| error.source());
-    causes.map(ToString::to_string).find(|message| message.contains(STALE_MESSAGE))
+    causes.map(ToString::to_string).find(|message| message.contains(words))
 }

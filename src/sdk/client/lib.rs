@@ -2,18 +2,15 @@
 //!
 //! ```no_run
 //! # async fn example() -> ringfence_client::Result<()> {
-//! use ringfence_client::{Client, LOCAL_ENDPOINTS, Op, Txn};
-//!
-//! let client = Client::connect(LOCAL_ENDPOINTS).await?;
-//! let guard = client.lock("orders").acquire().await?;
-//! let txn = Txn::new()
-//!     .when_holds("orders", guard.token())
-//!     .then(Op::put("orders/last", "4711"));
-//! assert!(client.kv().txn(txn).await?.succeeded);
-//! guard.release().await?;
+//! let client = ringfence_client::Client::from_environment()?;
+//! client.lock("orders").run(|lock| async move {
+//!     lock.kv().put("last-order", "4711").await // Fails unless the lock is still held.
+//! }).await?;
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! For a leader's work, see [`Candidate::while_leading`].
 //!
 //! # Guarantees
 //!
@@ -27,6 +24,8 @@
 //!   could grant the lock or the leadership to another client, as long as clock rates differ by
 //!   less than the allowance. If the clocks drift more, only a resource that checks the fencing
 //!   token is safe.
+//! - **A blocking call costs no lease**, because a thread renews them. A holder that hangs still
+//!   loses its locks: see [`ClientBuilder::max_blocking`].
 //! - **A watch neither loses nor repeats events**, even if connections break or members die: see
 //!   [`Watcher`].
 //! - **Dropping a handle releases its claims.** If you drop a guard, session, latch or waiting

@@ -18,3 +18,4 @@ mod sessions;
 mod transactions;
 mod unary;
 mod watches;
+mod work;

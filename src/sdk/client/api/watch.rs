@@ -12,7 +12,7 @@ use std::{
 use futures::Stream;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
     types::WatchItem,
 };
 use crate::{
-    call::{Error, Result, Revision},
+    call::{Backoff, Error, Result, Revision},
     session::Client,
 };
 
@@ -45,6 +45,25 @@ pub struct Watcher {
 }
 
 impl Client {
+    /// Like [`Client::watch`], but waits through any outage, as when a service starts before its
+    /// cluster.
+    ///
+    /// # Errors
+    /// As [`Client::watch`], except for [`Error::Unavailable`].
+    pub async fn watch_when_available(&self, options: WatchOptions) -> Result<Watcher> {
+        let mut backoff = Backoff::new(&self.dispatcher().retry);
+        let mut has_warned = false;
+        loop {
+            match self.watch(options.clone()).await {
+                Err(error @ Error::Unavailable { .. }) if !std::mem::replace(&mut has_warned, true) => {
+                    tracing::warn!(%error, "the wait goes on");
+                }
+                Err(Error::Unavailable { .. }) => sleep(backoff.pause()).await,
+                started => return started,
+            }
+        }
+    }
+
     /// Starts a watch, and waits until it is established. The watcher sees every change made after
     /// this call returns.
     ///

@@ -122,6 +122,13 @@ pub enum Error {
         /// Describes the unexpected response.
         message: String,
     },
+    /// A leader must stop its work, for a better candidate or for its shutdown. It still leads, so
+    /// it can save its work before it returns.
+    #[error("the claim with token {token} is being handed over")]
+    HandedOver {
+        /// The term's token.
+        token: Token,
+    },
 }
 
 impl Error {
@@ -173,6 +180,7 @@ impl Error {
             Error::SessionLost { .. } => "session_lost",
             Error::LockHeld { .. } => "lock_held",
             Error::NotHeld { .. } => "not_held",
+            Error::HandedOver { .. } => "handed_over",
             Error::Compacted { .. } => "compacted",
             Error::TooSlow { .. } => "too_slow",
             Error::Refused { reason, .. } => reason,

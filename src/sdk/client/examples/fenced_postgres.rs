@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // On an error, dropping the transaction rolls it back.
     let transaction = database.transaction().await?;
-    guard.fence(async |sql| transaction.batch_execute(&sql).await, Database::Postgres).await?;
+    guard.fence_with(|sql| transaction.batch_execute(sql), Database::Postgres).await?;
     transaction.execute("UPDATE orders SET state = 'shipped' WHERE id = 7", &[]).await?;
     transaction.commit().await?;
 

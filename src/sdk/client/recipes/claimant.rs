@@ -10,7 +10,7 @@ use ringfence_proto::{claims::priority_suffix, v1};
 use tokio::time::Instant;
 
 use super::{
-    guard::LockGuard,
+    held::LockGuard,
     queue::{QueueWait, contended, unanswered},
     request::LockRequest,
 };
@@ -56,6 +56,16 @@ impl Claimant {
         };
         let own = request.session.is_none();
         Ok(Self { request, session, own, suffix, claims, began, repeated: AtomicBool::new(false) })
+    }
+
+    /// Prepares a candidate's claim. Its session opens without the claim, so that the campaign
+    /// makes that.
+    pub(super) async fn candidate(request: LockRequest) -> Result<Self> {
+        request.check()?;
+        let suffix = request.priority.map(priority_suffix).unwrap_or_default().into();
+        let session = request.client.open_session(request.options.clone()).await?;
+        let began = Instant::now();
+        Ok(Self { request, session, own: true, suffix, claims: Vec::new(), began, repeated: AtomicBool::new(false) })
     }
 
     /// Takes the locks if they are free.

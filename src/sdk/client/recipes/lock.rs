@@ -5,7 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::{claimant::Claimant, guard::LockGuard, request::LockRequest};
+use super::{
+    claimant::Claimant,
+    held::{HeldLock, LockGuard},
+    request::LockRequest,
+};
 use crate::{
     api::{LockMode, copy},
     call::{Backoff, Error, Result},
@@ -18,7 +22,7 @@ use crate::{
 /// Each acquisition makes its own claim. So two acquisitions in one process exclude each other,
 /// even if they use the same session.
 #[derive(Clone, Debug)]
-#[must_use = "a lock is taken by `acquire` or `try_acquire`"]
+#[must_use = "a lock is taken by `run`, `acquire` or `try_acquire`"]
 pub struct Lock(LockRequest);
 
 impl Client {
@@ -137,6 +141,23 @@ impl Lock {
     pub fn priority(mut self, priority: u16) -> Self {
         self.0.priority = Some(priority);
         self
+    }
+
+    pub(super) fn request(&self) -> &LockRequest {
+        &self.0
+    }
+
+    /// Waits for the lock, runs `work` under it, and releases it. Drops the work as soon as the
+    /// lock is lost.
+    ///
+    /// # Errors
+    /// As [`Lock::acquire`] and [`LockGuard::run`].
+    pub async fn run<T, E, W>(self, work: impl FnOnce(HeldLock) -> W) -> Result<T, E>
+    where
+        W: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
+        Box::pin(self.acquire()).await?.run(work).await
     }
 
     /// Waits until the lock is granted. The wait survives lost connections and failed members, and

@@ -32,6 +32,18 @@ impl<T: Clone + PartialEq> Observable<T> {
         self.changed.notify_waiters();
     }
 
+    /// Waits until `pick` finds something in the value. Cancel safe.
+    pub(crate) async fn until<U>(&self, pick: impl Fn(T) -> Option<U>) -> U {
+        let mut seen = 0;
+        loop {
+            let value;
+            (seen, value) = self.later(seen).await;
+            if let Some(found) = pick(value) {
+                return found;
+            }
+        }
+    }
+
     /// Waits until the version is greater than `seen`, and returns the version and the value. If
     /// `seen` is 0, returns at once. Cancel safe.
     pub(crate) async fn later(&self, seen: u64) -> (u64, T) {

@@ -48,6 +48,8 @@ const OPEN_MAX: usize = 4;
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(12);
 /// From this feature level on, a call that reports a grant keeps it against all other calls.
 const LEVEL_CALLS: u32 = 5;
+/// Tells the timeout of a wait behind other claims from that of an outage.
+pub(super) const CONTENDED: &str = "others still hold the lock";
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
@@ -275,7 +277,7 @@ async fn next_ended<A>(open: &mut OpenCalls<'_, A>) -> EndedCall<A> {
 
 /// The error of a wait that timed out behind other claims.
 pub(super) fn contended(name: &[u8]) -> Error {
-    Error::Timeout { message: format!("others still hold the lock {:?}", String::from_utf8_lossy(name)) }
+    Error::Timeout { message: format!("{CONTENDED} {:?}", String::from_utf8_lossy(name)) }
 }
 
 /// The error of a wait that timed out in an outage.

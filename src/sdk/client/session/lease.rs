@@ -10,6 +10,7 @@
 //! application may already have reacted to the loss.
 
 use std::{
+    fmt,
     sync::Weak,
     time::{Duration, Instant},
 };
@@ -39,6 +40,20 @@ pub enum Loss {
     /// renewing the session. The work must stop before the rest of the lease runs out.
     HeldTooLong,
 }
+
+impl fmt::Display for Loss {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Loss::Lapsed => "its lease ran out before the cluster confirmed a renewal",
+            Loss::Expired => "the cluster has ended its session",
+            Loss::Closed => "this client has given it up",
+            Loss::Revoked => "it was released by force, or its session ended",
+            Loss::HeldTooLong => "it was held for longer than its limit",
+        })
+    }
+}
+
+impl std::error::Error for Loss {}
 
 /// The allowance for clock drift that is subtracted from a lease with this TTL.
 pub(crate) fn drift_allowance(ttl: Duration) -> Duration {

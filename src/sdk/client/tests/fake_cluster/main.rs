@@ -12,5 +12,6 @@ mod persistence;
 mod proclaiming;
 mod retries;
 mod runtimes;
+mod spawning;
 mod waits;
 mod watches;

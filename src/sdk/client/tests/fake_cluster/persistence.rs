@@ -53,3 +53,17 @@ async fn renewals_and_latches_go_on_after_a_panic_and_streams_report_it() {
     within(renewal).await.unwrap().unwrap();
     within(latch.wait_for_leadership()).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_patient_watch_outwaits_the_clients_deadline() {
+    let (_fake, mut nodes) = cluster();
+    nodes.iter_mut().for_each(Node::kill);
+    let client = builder(&nodes).deadline(Duration::from_secs(1)).build().unwrap();
+    let start_late = async {
+        for _ in 0..2 {
+            client.watch(WatchOptions::key("k")).await.unwrap_err();
+        }
+        nodes.iter_mut().for_each(Node::restart);
+    };
+    tokio::join!(within(client.watch_when_available(WatchOptions::key("k"))), start_late).0.unwrap();
+}

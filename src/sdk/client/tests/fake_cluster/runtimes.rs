@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ringfence_client::{Loss, WatchOptions};
+use ringfence_client::{Error, Loss, WatchOptions};
 use ringfence_client_fake::{builder, cluster, connected};
 use tokio::runtime::{Builder, Runtime};
 
@@ -71,4 +71,27 @@ async fn a_lease_ignores_the_paused_clock_of_a_test() {
     tokio::time::resume();
     guard.session().renew().await.unwrap();
     assert!(guard.is_valid());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hung_work_loses_its_lock_beside_idle_workers() {
+    let (_fake, nodes) = cluster();
+    let client = builder(&nodes).max_blocking(Duration::from_millis(1)).build().unwrap();
+    let hung = client.lock("l").ttl(TTL / 2).run(|lock| async move {
+        block_until(|| !lock.is_valid());
+        Ok(())
+    });
+    assert!(matches!(hung.await, Err(Error::NotHeld { .. })));
+}
+
+#[test]
+fn a_latch_resigns_when_its_runtime_shuts_down() {
+    let (fake, nodes) = cluster();
+    let client = builder(&nodes).build().unwrap();
+    let first = runtime();
+    let latch = first.block_on(async { client.latch("e").ttl(LONG_TTL).start() });
+    first.block_on(latch.wait_for_leadership()).unwrap();
+    drop(first);
+    assert!(runtime().block_on(latch.wait_for_leadership()).unwrap_err().to_string().contains("has shut down"));
+    block_until(|| fake.queue(b"e").is_empty());
 }

@@ -16,6 +16,7 @@ use tokio::{
 };
 use tokio_stream::StreamExt as _;
 
+use super::candidate::Candidate;
 use crate::{
     api::{Claim, Feed, LeaderView, copy, leader_view},
     call::{
@@ -31,8 +32,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of `LeaderView`s that an observer buffers until they are read.
 const VIEWS_WAITING_MAX: usize = 16;
 
-/// A handle to read and observe an election. From [`Client::election`]. To run as a candidate, see
-/// [`Client::latch`].
+/// A handle to join, read and observe an election. From [`Client::election`].
 #[derive(Clone, Debug)]
 pub struct Election {
     client: Client,
@@ -40,13 +40,18 @@ pub struct Election {
 }
 
 impl Client {
-    /// Returns a handle to read and observe an election.
+    /// Returns a handle to join, read and observe an election.
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         Election { client: self.clone(), name: copy(name) }
     }
 }
 
 impl Election {
+    /// Returns a builder for a campaign that runs your work in each term.
+    pub fn candidate(&self) -> Candidate {
+        Candidate::new(self.client.lock(&self.name))
+    }
+
     /// Returns the current leader.
     ///
     /// # Errors

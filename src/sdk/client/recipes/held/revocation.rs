@@ -10,10 +10,10 @@ use std::{
 
 use tokio::time::sleep;
 
-use super::observable::Observable;
 use crate::{
     api::{Claim, Event, EventKind, WatchItem, WatchOptions},
     call::Error,
+    recipes::observable::Observable,
     session::{Client, Session},
 };
 
@@ -45,18 +45,15 @@ impl Bookmark {
     pub(super) fn is_gone(&self, session: &Session, claim: &Claim) -> bool {
         session.lease().has_claim(claim.token, self.granted) == Some(false)
     }
-}
 
-/// Waits until a claim is gone from the cluster. Cancel safe.
-pub(crate) async fn revoked(session: &Session, claim: &Claim, bookmark: &Bookmark) {
-    tokio::select! {
-        biased;
-        () = session.lease().lacks_claim(claim.token, bookmark.granted) => {}
-        () = deleted(session, claim, bookmark) => {}
+    /// Waits until a renewal shows that the claim is gone. Cancel safe.
+    pub(super) async fn gone(&self, session: &Session, claim: &Claim) {
+        session.lease().lacks_claim(claim.token, self.granted).await;
     }
 }
 
-async fn deleted(session: &Session, claim: &Claim, bookmark: &Bookmark) {
+/// Waits until a watch shows that the claim is gone. Cancel safe.
+pub(super) async fn deleted(session: &Session, claim: &Claim, bookmark: &Bookmark) {
     let (client, mut from) = (session.client(), claim.token + 1);
     loop {
         let Err(last) = watch_from(client, claim, from, bookmark).await else { return };

@@ -2,89 +2,70 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures::Stream;
 use parking_lot::Mutex;
-use ringfence_proto::{claims::priority_suffix, v1};
-use tokio::time::{Instant, sleep};
 
 use super::{
-    observable::Observable,
-    queue::QueueWait,
-    revocation::{Bookmark, revoked},
-    successor::successor,
+    joining::{Joining, Past},
+    term::Term,
 };
 use crate::{
-    api::{Claim, claim_in, copy},
-    call::{Backoff, Error, Result, Token, caught},
-    session::{Client, Session, SessionOptions},
+    api::{Claim, copy},
+    call::{Error, Result, Token, caught},
+    recipes::{
+        held::{LockGuard, successor},
+        lock::Lock,
+        observable::Observable,
+    },
+    session::{Client, Session},
 };
-
-/// A campaign that has waited this long wasn't refused.
-const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The settings of a candidate. From [`Client::latch`].
 #[derive(Clone, Debug)]
 #[must_use = "the candidate stands after `start`"]
-pub struct LatchBuilder {
-    client: Client,
-    name: Bytes,
-    value: Bytes,
-    options: SessionOptions,
-    priority: Option<u16>,
-}
+pub struct LatchBuilder(Lock);
 
 impl Client {
     /// Returns a builder for a candidate in the election `name`. Elections and locks have the same
     /// rules for names, and share one namespace.
     pub fn latch(&self, name: impl AsRef<[u8]>) -> LatchBuilder {
-        let options = SessionOptions::new();
-        LatchBuilder { client: self.clone(), name: copy(name), value: Bytes::new(), options, priority: None }
+        LatchBuilder(self.lock(name))
     }
 }
 
 impl LatchBuilder {
     /// The value that observers see while this candidate leads, such as its address. At most 64
     /// KiB.
-    pub fn value(mut self, value: impl AsRef<[u8]>) -> Self {
-        self.value = copy(value);
-        self
+    pub fn value(self, value: impl AsRef<[u8]>) -> Self {
+        Self(self.0.value(value))
     }
 
-    /// The TTL of the candidate's sessions; see [`SessionOptions::ttl`]. 10 s by default.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.options = self.options.ttl(ttl);
-        self
+    /// The TTL of the candidate's sessions; see [`Lock::ttl`]. 10 s by default.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self(self.0.ttl(ttl))
     }
 
     /// Describes the candidate's sessions for operators.
-    pub fn owner(mut self, owner: impl Into<String>) -> Self {
-        self.options = self.options.owner(owner);
-        self
+    pub fn owner(self, owner: impl Into<String>) -> Self {
+        Self(self.0.owner(owner))
     }
 
     /// The candidate's priority; higher is better. A waiting candidate lets candidates with a
     /// higher priority go first. A leader keeps leading until it calls [`LeaderLatch::step_down`].
     /// Members before version 0.3.0 ignore priorities.
-    pub fn priority(mut self, priority: u16) -> Self {
-        self.priority = Some(priority);
-        self
+    pub fn priority(self, priority: u16) -> Self {
+        Self(self.0.priority(priority))
     }
 
     /// Starts campaigning in the background. Must be called within a tokio runtime.
     pub fn start(self) -> LeaderLatch {
         let shared = Arc::new(Shared {
-            client: self.client,
-            name: self.name,
-            suffix: self.priority.map(priority_suffix).unwrap_or_default().into(),
-            options: self.options,
-            value: Mutex::new(self.value),
+            lock: Mutex::new(self.0),
             candidacy: Observable::new(Candidacy::Waiting),
-            closing: Observable::new(false),
-            obstacle: Mutex::default(),
+            joining: Joining::default(),
             session: Mutex::default(),
         });
-        tokio::spawn(run_candidate(shared.clone()));
+        tokio::spawn(Task(shared.clone()).run());
         LeaderLatch { shared }
     }
 }
@@ -111,6 +92,8 @@ pub enum LatchState {
 /// its claim, it campaigns again with a new session. Only [a mistake](Error::ends_campaign) ends
 /// it. It logs other errors, and [`LeaderLatch::obstacle`] returns them.
 ///
+/// A latch goes on leading if your work dies. A [`Candidate`](crate::Candidate) resigns then.
+///
 /// Leadership ends with the session's lease; see [`Session::remaining`]. The lease ends in the
 /// client before it ends in the cluster. So two latches never lead at once, as long as clock rates
 /// differ by less than the drift allowance. A resource that checks the token is safe even if the
@@ -122,30 +105,33 @@ pub struct LeaderLatch {
 
 #[derive(Debug)]
 struct Shared {
-    client: Client,
-    name: Bytes,
-    suffix: Bytes,
-    options: SessionOptions,
-    value: Mutex<Bytes>,
+    /// The settings for the next term.
+    lock: Mutex<Lock>,
     candidacy: Observable<Candidacy>,
-    closing: Observable<bool>,
-    obstacle: Mutex<Option<Error>>,
-    /// The session of the current campaign.
+    joining: Joining,
+    /// The session of the current campaign. Locked while `candidacy` changes.
     session: Mutex<Option<Session>>,
 }
 
 #[derive(Clone, Debug)]
 enum Candidacy {
     Waiting,
-    Leading { session: Session, claim: Claim },
-    Closed { error: Option<Error> },
+    /// A call that closes the session keeps the guard meanwhile. Otherwise the guard would close
+    /// the session in the background, and the call couldn't wait for the answer.
+    Leading {
+        guard: Arc<LockGuard>,
+        term: Term,
+    },
+    Closed {
+        error: Option<Error>,
+    },
 }
 
 impl PartialEq for Candidacy {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Candidacy::Waiting, Candidacy::Waiting) => true,
-            (Candidacy::Leading { claim: a, .. }, Candidacy::Leading { claim: b, .. }) => a.token == b.token,
+            (Candidacy::Leading { term: a, .. }, Candidacy::Leading { term: b, .. }) => a.token() == b.token(),
             (Candidacy::Closed { error: a }, Candidacy::Closed { error: b }) => a == b,
             _ => false,
         }
@@ -153,10 +139,21 @@ impl PartialEq for Candidacy {
 }
 
 impl Candidacy {
+    fn term(self) -> Option<Term> {
+        match self {
+            Candidacy::Leading { term, .. } if term.is_valid() => Some(term),
+            _ => None,
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self, Candidacy::Closed { .. })
+    }
+
     /// The public state. A leader whose lease has run out counts as waiting.
     fn state(&self) -> LatchState {
         match self {
-            Candidacy::Leading { session, claim } if session.is_valid() => LatchState::Leading { token: claim.token },
+            Candidacy::Leading { term, .. } if term.is_valid() => LatchState::Leading { token: term.token() },
             Candidacy::Waiting | Candidacy::Leading { .. } => LatchState::Waiting,
             Candidacy::Closed { error } => LatchState::Closed { error: error.clone() },
         }
@@ -169,16 +166,24 @@ impl LeaderLatch {
     /// # Errors
     /// [`Error::Closed`] if the latch was closed, or else the error that ended it.
     pub async fn wait_for_leadership(&self) -> Result<Token> {
-        let mut seen = 0;
-        loop {
-            let candidacy;
-            (seen, candidacy) = self.shared.candidacy.later(seen).await;
-            match candidacy.state() {
-                LatchState::Waiting => {}
-                LatchState::Leading { token } => return Ok(token),
-                LatchState::Closed { error } => return Err(error.unwrap_or(Error::Closed)),
-            }
-        }
+        Ok(self.wait_for_term().await?.token())
+    }
+
+    /// Waits until the latch leads, and returns its term. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`LeaderLatch::wait_for_leadership`].
+    pub async fn wait_for_term(&self) -> Result<Term> {
+        let outcome = |candidacy| match candidacy {
+            Candidacy::Closed { error } => Some(Err(error.unwrap_or(Error::Closed))),
+            other => other.term().map(Ok),
+        };
+        self.shared.candidacy.until(outcome).await
+    }
+
+    /// The present term, or `None` if the latch doesn't lead.
+    pub fn term(&self) -> Option<Term> {
+        self.shared.candidacy.get().term()
     }
 
     /// Whether the latch certainly leads now. The result becomes false before the lease can end in
@@ -189,18 +194,12 @@ impl LeaderLatch {
 
     /// The latch's fencing token, or `None` if it doesn't lead.
     pub fn token(&self) -> Option<Token> {
-        match self.state() {
-            LatchState::Leading { token } => Some(token),
-            _ => None,
-        }
+        self.term().map(|term| term.token())
     }
 
     /// The latch's claim, with its token and session, or `None` if it doesn't lead.
     pub fn claim(&self) -> Option<Claim> {
-        match self.shared.candidacy.get() {
-            Candidacy::Leading { session, claim } if session.is_valid() => Some(claim),
-            _ => None,
-        }
+        self.term().map(|term| term.claim().clone())
     }
 
     /// Returns the latch's current state.
@@ -211,7 +210,7 @@ impl LeaderLatch {
     /// The error that keeps the latch from campaigning, such as a stale token or an outage. `None`
     /// while the latch leads or waits its turn.
     pub fn obstacle(&self) -> Option<Error> {
-        self.shared.obstacle.lock().clone()
+        self.shared.joining.obstacle()
     }
 
     /// Streams the current state and each change. A slow reader sees only the newest state. If two
@@ -228,12 +227,11 @@ impl LeaderLatch {
     /// [`Election::proclaim`](crate::Election::proclaim).
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = copy(value);
-        let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else {
-            return Err(not_leading());
-        };
-        let election = self.shared.client.election(&self.shared.name);
-        election.proclaim(session.id(), claim.token, &value).await?;
-        *self.shared.value.lock() = value;
+        let term = self.shared.last_term()?;
+        let election = term.session().client().election(&term.claim().name);
+        election.proclaim(term.session().id(), term.token(), &value).await?;
+        let mut lock = self.shared.lock.lock();
+        *lock = lock.clone().value(value);
         Ok(())
     }
 
@@ -246,8 +244,8 @@ impl LeaderLatch {
     /// [`Error::NotHeld`] if the latch doesn't lead, or stops leading. [`Error::Protocol`] from
     /// members before version 0.3.0.
     pub async fn successor(&self, after: Duration) -> Result<Claim> {
-        let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else { return Err(not_leading()) };
-        successor(&session, &claim, after).await.map_err(|error| match error {
+        let term = self.shared.last_term()?;
+        successor(term.session(), term.claim(), after).await.map_err(|error| match error {
             Error::SessionLost { .. } => not_leading(),
             error => error,
         })
@@ -261,7 +259,7 @@ impl LeaderLatch {
     pub async fn step_down(&self) -> Result<()> {
         match self.shared.candidacy.get() {
             // The latch's background task sees the session end, and opens a new one.
-            Candidacy::Leading { session, .. } => session.close().await,
+            Candidacy::Leading { guard, .. } => guard.session().close().await,
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
@@ -273,12 +271,23 @@ impl LeaderLatch {
     /// # Errors
     /// As [`Session::close`].
     pub async fn close(self) -> Result<()> {
-        let candidacy = self.shared.candidacy.get();
-        self.shared.close();
-        match candidacy {
-            Candidacy::Leading { session, .. } => session.close().await,
+        match self.shared.candidacy.get() {
+            Candidacy::Leading { .. } => self.shutdown().await,
             // A waiting candidate's session is closed in the background when `self` is dropped.
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
+        }
+    }
+
+    /// Like [`LeaderLatch::close`], for a latch that tasks share. It also waits until a waiting
+    /// candidate has left the queue.
+    ///
+    /// # Errors
+    /// As [`Session::close`].
+    pub async fn shutdown(&self) -> Result<()> {
+        let _keeps_guard = self.shared.candidacy.get();
+        match self.shared.close(None) {
+            Some(session) => session.close().await,
+            None => Ok(()),
         }
     }
 }
@@ -289,117 +298,74 @@ fn not_leading() -> Error {
 
 impl Drop for LeaderLatch {
     fn drop(&mut self) {
-        self.shared.close();
         // The latch's task would close the session too, but a flush could overtake that task.
-        let session = self.shared.session.lock().take();
-        if let Some(session) = session {
+        if let Some(session) = self.shared.close(None) {
             session.close_soon();
         }
     }
 }
 
 impl Shared {
-    fn close(&self) {
-        if !matches!(self.candidacy.get(), Candidacy::Closed { .. }) {
-            self.candidacy.set(Candidacy::Closed { error: None });
+    /// The term of a latch that leads, or whose task hasn't seen the loss yet.
+    fn last_term(&self) -> Result<Term> {
+        match self.candidacy.get() {
+            Candidacy::Leading { term, .. } => Ok(term),
+            Candidacy::Waiting | Candidacy::Closed { .. } => Err(not_leading()),
         }
-        self.closing.set(true);
     }
 
-    /// Sets the candidacy's state, unless the latch is closing.
-    fn advance(&self, candidacy: Candidacy) {
-        if !self.closing.get() {
-            self.candidacy.set(candidacy);
+    /// Ends the campaign, and returns the session that remains to be closed.
+    fn close(&self, error: Option<Error>) -> Option<Session> {
+        self.advance(Candidacy::Closed { error }, None)
+    }
+
+    /// Sets the state and its session, and returns the session before. A closed latch stays closed.
+    fn advance(&self, candidacy: Candidacy, session: Option<Session>) -> Option<Session> {
+        let mut current = self.session.lock();
+        if self.candidacy.get().is_closed() {
+            session?.close_soon();
+            return None;
+        }
+        self.candidacy.set(candidacy);
+        std::mem::replace(&mut current, session)
+    }
+}
+
+/// The task behind a latch. If its runtime shuts down, it closes the latch.
+struct Task(Arc<Shared>);
+
+impl Task {
+    async fn run(self) {
+        tokio::select! {
+            biased;
+            () = self.0.candidacy.until(|candidacy| candidacy.is_closed().then_some(())) => {}
+            error = self.campaign() => drop(self.0.close(Some(error))),
+        }
+    }
+
+    /// Campaigns repeatedly, and returns the first error that a retry can't fix.
+    async fn campaign(&self) -> Error {
+        let Self(shared) = self;
+        let waits = |session| drop(shared.advance(Candidacy::Waiting, session));
+        let mut past = Past::default();
+        loop {
+            let lock = shared.lock.lock().clone();
+            let guard = match shared.joining.elected(&lock, past, waits).await {
+                Ok(guard) => Arc::new(guard),
+                Err(error) => return error,
+            };
+            let term = Term::new(guard.handle());
+            shared.advance(Candidacy::Leading { guard, term: term.clone() }, Some(term.session().clone()));
+            past = Past { has_led: true, has_failed: caught(term.watch()).await.is_err() };
+            waits(None);
         }
     }
 }
 
-/// The task behind a latch: campaigns until the latch is closed.
-async fn run_candidate(shared: Arc<Shared>) {
-    let closing = async {
-        while !shared.closing.get() {
-            shared.closing.later(1).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = closing => {}
-        error = campaign_forever(&shared) => {
-            shared.candidacy.set(Candidacy::Closed { error: Some(error) });
-        }
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.close(Some(Error::runtime_gone("started this latch")));
     }
-}
-
-/// Campaigns repeatedly, and returns the first error that a retry can't fix.
-async fn campaign_forever(shared: &Shared) -> Error {
-    let mut backoff = Backoff::new(&shared.client.dispatcher().retry);
-    let (began, mut has_led) = (Instant::now(), false);
-    loop {
-        let ended = caught(campaign_once(shared)).await.and_then(|ended| ended);
-        shared.session.lock().take();
-        // End the old leadership before the next session is opened.
-        shared.advance(Candidacy::Waiting);
-        match ended {
-            Ok(()) => {
-                has_led = true;
-                backoff.reset();
-            }
-            Err(error) if error.ends_campaign(if has_led { Duration::MAX } else { began.elapsed() }) => return error,
-            Err(error) => {
-                let earlier = shared.obstacle.lock().replace(error.clone());
-                if earlier.is_none_or(|earlier| earlier.kind() != error.kind()) {
-                    let election = String::from_utf8_lossy(&shared.name);
-                    let _ = caught(async { tracing::warn!(%election, %error, "the candidate tries again") }).await;
-                }
-                sleep(backoff.pause()).await;
-            }
-        }
-    }
-}
-
-/// Runs one campaign: opens a session, waits to be elected, and leads until leadership is lost.
-/// Dropping the future closes the session in the background.
-async fn campaign_once(shared: &Shared) -> Result<()> {
-    let client = &shared.client;
-    let session = client.open_session(shared.options.clone()).await?;
-    *shared.session.lock() = Some(session.clone());
-    if shared.closing.get() {
-        // Another thread has just dropped the latch, and may have missed this session.
-        shared.session.lock().take();
-        return std::future::pending().await;
-    }
-    let (name, suffix) = (shared.name.clone(), shared.suffix.clone());
-    let wait =
-        QueueWait { names: vec![name.clone()], name, suffix, client, session: &session, bound: None, queued: false };
-    let request = |wait_ms, attempt| v1::ElectionCampaignRequest {
-        name: shared.name.clone(),
-        session_id: session.id(),
-        suffix: shared.suffix.clone(),
-        value: shared.value.lock().clone(),
-        wait_ms,
-        attempt,
-    };
-    let queued = async {
-        sleep(REFUSAL_TIME_MAX).await;
-        shared.obstacle.lock().take();
-        std::future::pending().await
-    };
-    let granted = tokio::select! {
-        biased;
-        granted = wait.granted(request) => granted?,
-        never = queued => never,
-    };
-    shared.obstacle.lock().take();
-    let claim = claim_in(granted.claim, "campaign")?;
-    let leading = Candidacy::Leading { session: session.clone(), claim: claim.clone() };
-    shared.advance(leading);
-    let bookmark = Bookmark::new();
-    tokio::select! {
-        biased;
-        _ = session.lost() => {}
-        () = revoked(&session, &claim, &bookmark) => {}
-    }
-    Ok(())
 }
 
 /// A stream of a latch's states. From [`LeaderLatch::changes`]. The stream can outlive the latch.

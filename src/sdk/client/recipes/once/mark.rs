@@ -1,5 +1,4 @@
-//! Jobs that must succeed only once across a fleet, such as a nightly job. The first machine to
-//! arrive does the work.
+//! Records the state of a job that must succeed only once across a fleet.
 //!
 //! Each run of a job has a unique name, such as `nightly/2026-03-01`. Callers take turns by
 //! acquiring the lock with that name. The key `NAME~once`, called the *mark*, records the run's
@@ -25,10 +24,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::sleep;
 
-use super::guard::LockGuard;
 use crate::{
     api::{Compare, KeyValue, LockMode, Op, OpResult, PutOptions, Txn, TxnResult, copy},
     call::{Backoff, Error, Moment, Result, Token},
+    recipes::{held::LockGuard, lock::Lock},
     session::{Client, Session, SessionOptions},
 };
 
@@ -46,18 +45,10 @@ const OWNER_BYTES_MAX: usize = 256;
 ///
 /// ```no_run
 /// # async fn example(client: ringfence_client::Client) -> ringfence_client::Result<()> {
-/// # async fn work() {}
-/// use ringfence_client::OnceTurn;
-///
 /// let once = client.once("nightly/2026-03-01");
-/// let guard = client.lock(once.name()).acquire().await?;
-/// if let OnceTurn::Ours(run) = once.begin(&guard).await? {
-///     tokio::select! {
-///         _ = guard.lost() => return Ok(()), // The next caller takes over.
-///         () = work() => run.finish().await?,
-///     }
-/// }
-/// guard.release().await
+/// let ran = once.run(|lock| async move { lock.kv().put("report", "done").await }).await?;
+/// println!("{}", if ran.is_some() { "ran" } else { "already done" });
+/// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
@@ -66,13 +57,20 @@ pub struct Once {
     name: Bytes,
     keep: Duration,
     called: Moment,
+    pub(super) lock: Box<Lock>,
 }
 
 impl Client {
     /// Returns a handle to the run with this name, which is also the name of the run's lock. Each
     /// run needs a different name, so include the date, for example.
     pub fn once(&self, name: impl AsRef<[u8]>) -> Once {
-        Once { client: self.clone(), name: copy(name), keep: KEEP, called: Moment::now() }
+        Once {
+            client: self.clone(),
+            lock: Box::new(self.lock(&name)),
+            name: copy(name),
+            keep: KEEP,
+            called: Moment::now(),
+        }
     }
 }
 

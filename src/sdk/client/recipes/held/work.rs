@@ -1,0 +1,68 @@
+//! Runs the application's work under a lock.
+
+use std::{
+    any::Any,
+    future::pending,
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::Arc,
+};
+
+use futures::FutureExt as _;
+use tokio::time::timeout;
+
+use super::{guard::LockGuard, handle::HeldLock};
+use crate::call::{Error, Pulse, Result};
+
+pub(crate) type Panic = Box<dyn Any + Send>;
+
+impl LockGuard {
+    /// Runs `work`, and then releases the lock, also after an error or a panic. Drops the work as
+    /// soon as the lock is lost. [`Lock::run`](crate::Lock::run) also waits for the lock.
+    ///
+    /// # Errors
+    /// The work's error. [`Error::NotHeld`] or [`Error::SessionLost`] if the lock was lost, even if
+    /// the work succeeded. An outage during the release is no error.
+    pub async fn run<T, E, W>(self, work: impl FnOnce(HeldLock) -> W) -> Result<T, E>
+    where
+        W: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
+        let ended = self.supervise(self.while_held(async { work(self.handle()).await })).await;
+        let released = self.release_after_work().await;
+        let output = ended.unwrap_or_else(|panic| resume_unwind(panic))??;
+        released?;
+        Ok(output)
+    }
+
+    /// Awaits `work`, and catches its panic. Meanwhile, this watches for a loss, and lets the lease
+    /// run out if the work hangs in a blocking call.
+    pub(crate) async fn supervise<T>(&self, work: impl Future<Output = T>) -> Result<T, Panic> {
+        let pulse = Arc::<Pulse>::default();
+        if self.own {
+            self.session().lease().set_pulses(vec![Arc::downgrade(&pulse)]);
+        }
+        let watching = async {
+            self.watch().await;
+            pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            never = pulse.answer_during(watching) => never,
+            ended = AssertUnwindSafe(Box::pin(work)).catch_unwind() => ended,
+        };
+        // A panic must fail a simulation.
+        ended.map_err(|panic| if cfg!(madsim) { resume_unwind(panic) } else { panic })
+    }
+
+    /// Releases the lock, and fails only if it was lost. The work has ended within the lease, so an
+    /// outage now does it no harm.
+    pub(crate) async fn release_after_work(self) -> Result<()> {
+        match timeout(self.session().remaining(), self.release()).await {
+            Ok(result @ (Ok(()) | Err(Error::NotHeld { .. } | Error::SessionLost { .. }))) => result,
+            _ => {
+                tracing::warn!("the cluster didn't confirm a release; the client keeps trying");
+                Ok(())
+            }
+        }
+    }
+}

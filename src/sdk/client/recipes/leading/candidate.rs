@@ -1,0 +1,228 @@
+//! A campaign that owns the leader's work, so that no candidate leads without working.
+
+use std::{future::pending, time::Duration};
+
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    failures::{CampaignError, Setback, WorkError},
+    joining::Past,
+    status::{CampaignStatus, Reporter},
+    term::Term,
+};
+use crate::{
+    recipes::{
+        held::{HeldLock, LockGuard},
+        lock::Lock,
+    },
+    session::Loss,
+};
+
+/// The work's default time to end at a shutdown. Even work that ignores the notice then has a
+/// successor within a second.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+
+/// The settings of a campaign. From [`Election::candidate`](crate::Election::candidate).
+#[derive(Debug)]
+#[must_use = "the candidate campaigns in `while_leading`"]
+pub struct Candidate {
+    lock: Lock,
+    yield_after: Option<Duration>,
+    grace: Option<Duration>,
+    interrupts: bool,
+    shutdown: Shared<BoxFuture<'static, ()>>,
+    reporter: Reporter,
+}
+
+impl Candidate {
+    pub(super) fn new(lock: Lock) -> Self {
+        let shutdown = pending().boxed().shared();
+        Self { lock, yield_after: None, grace: None, interrupts: true, shutdown, reporter: Reporter::default() }
+    }
+
+    /// The value that observers see while this candidate leads, such as its address. At most 64
+    /// KiB.
+    pub fn value(self, value: impl AsRef<[u8]>) -> Self {
+        Self { lock: self.lock.value(value), ..self }
+    }
+
+    /// How long the leadership outlives a leader that dies. 10 s by default.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self { lock: self.lock.ttl(ttl), ..self }
+    }
+
+    /// Describes the candidate for operators.
+    pub fn owner(self, owner: impl Into<String>) -> Self {
+        Self { lock: self.lock.owner(owner), ..self }
+    }
+
+    /// Limits each term; see [`Lock::max_hold`].
+    pub fn max_hold(self, limit: Duration) -> Self {
+        Self { lock: self.lock.max_hold(limit), ..self }
+    }
+
+    /// The candidate's priority; higher is better. A waiting candidate lets better ones go first. A
+    /// leader does so only with [`Candidate::yield_after`].
+    pub fn priority(self, priority: u16) -> Self {
+        Self { lock: self.lock.priority(priority), ..self }
+    }
+
+    /// Hands over once a better candidate has been next in line for this long. Make it longer than
+    /// the TTL, so that a candidate that crashes causes no hand-over.
+    pub fn yield_after(self, time: Duration) -> Self {
+        Self { yield_after: Some(time), ..self }
+    }
+
+    /// Ends the campaign when `shutdown` completes. A leader first hands over.
+    pub fn until(self, shutdown: impl Future + Send + 'static) -> Self {
+        Self { shutdown: shutdown.map(drop).boxed().shared(), ..self }
+    }
+
+    /// How long the work may go on after it was told to hand over. By default it has 0.5 s at a
+    /// shutdown. For a better candidate it has a minute, or one TTL if that is longer.
+    pub fn grace(self, time: Duration) -> Self {
+        Self { grace: Some(time), ..self }
+    }
+
+    /// With `false`, the campaign never drops the work. It neither resigns nor campaigns again
+    /// until the work has noticed the term's end, and has returned. Use this for work that isn't
+    /// cancel safe, or that awaits a thread.
+    pub fn interrupt(self, interrupts: bool) -> Self {
+        Self { interrupts, ..self }
+    }
+
+    /// Returns the handle through which a health check sees this campaign.
+    pub fn status(&self) -> CampaignStatus {
+        self.reporter.status()
+    }
+
+    /// Campaigns until the [shutdown](Candidate::until), and runs `work` in each term.
+    ///
+    /// - At a loss, the campaign drops the work, and goes on.
+    /// - At a hand-over or the shutdown, the term's `sleep`, `check` and `stopping` report
+    ///   [`Error::HandedOver`](crate::Error::HandedOver). The work can still write for its
+    ///   [grace](Candidate::grace), and is then dropped.
+    /// - When the work returns `Ok`, or fails with an outage or a loss, the candidate resigns, and
+    ///   campaigns again.
+    ///
+    /// The candidate has left the queue when this returns, unless the cluster didn't answer within
+    /// the client's deadline. Dropping the future drops the work, and resigns in the background.
+    ///
+    /// # Errors
+    /// Any other error or panic of the work ends the campaign, unless the term was over by then. So
+    /// does the loss of the same lock or session in two terms in a row, and
+    /// [a mistake](crate::Error::ends_campaign) in the candidate's settings.
+    pub async fn while_leading<W>(self, work: impl FnMut(Term) -> W) -> Result<(), CampaignError>
+    where
+        W: Future<Output = Result<(), WorkError>>,
+    {
+        let ended = self.campaign(work).await;
+        let request = self.lock.request();
+        match &ended {
+            Ok(()) => self.reporter.end("the campaign was shut down"),
+            Err(error) => {
+                self.reporter.end(&error.to_string());
+                tracing::error!(election = ?String::from_utf8_lossy(&request.label()), %error, "the campaign has ended");
+            }
+        }
+        let deadline = request.client.out_of_time().saturating_duration_since(Instant::now());
+        let _ = timeout(deadline, request.client.flush()).await;
+        ended
+    }
+
+    async fn campaign<W>(&self, mut work: impl FnMut(Term) -> W) -> Result<(), CampaignError>
+    where
+        W: Future<Output = Result<(), WorkError>>,
+    {
+        let mut has_led = false;
+        let mut setback = None;
+        loop {
+            let past = Past { has_led, has_failed: setback.is_some() };
+            let guard = tokio::select! {
+                biased;
+                () = self.shutdown.clone() => return Ok(()),
+                elected = self.reporter.joining().elected(&self.lock, past, drop) => {
+                    elected.map_err(CampaignError::Refused)?
+                }
+            };
+            has_led = true;
+            setback = match self.lead(&guard, &mut work).await {
+                Ok(()) => None,
+                Err(error) => absorb(error, &guard, setback)?,
+            };
+        }
+    }
+
+    /// Runs the work of one term. The work has ended, or was dropped, when this returns.
+    async fn lead<W>(&self, guard: &LockGuard, work: impl FnOnce(Term) -> W) -> Result<(), CampaignError>
+    where
+        W: Future<Output = Result<(), WorkError>>,
+    {
+        let term = Term::new(guard.handle());
+        self.reporter.set_term(Some(term.clone()));
+        let work = Box::pin(async { work(term).await });
+        let working = async {
+            match self.interrupts || !guard.is_valid() {
+                true => guard.while_held(work).await.unwrap_or(Ok(())),
+                false => work.await,
+            }
+        };
+        let handing_over = async {
+            self.hand_over(guard).await;
+            if guard.is_valid() {
+                tracing::warn!(election = ?guard.label(), "the leader's work didn't end within its grace");
+            }
+            guard.end(Loss::Closed);
+            pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            never = handing_over => never,
+            ended = guard.supervise(working) => ended,
+        };
+        self.reporter.set_term(None);
+        ended.map_err(CampaignError::panicked)?.map_err(CampaignError::Work)
+    }
+
+    /// Tells the work when it must hand over, and returns when its grace has run out.
+    async fn hand_over(&self, lock: &HeldLock) {
+        let at_shutdown = async {
+            self.shutdown.clone().await;
+            lock.begin_hand_over();
+            sleep(self.grace.unwrap_or(SHUTDOWN_GRACE)).await;
+        };
+        let for_successor = async {
+            let Some(after) = self.yield_after else { return pending().await };
+            let usual_grace = lock.outranked(after).await;
+            lock.begin_hand_over();
+            sleep(self.grace.unwrap_or(usual_grace)).await;
+        };
+        tokio::select! {
+            biased;
+            () = at_shutdown => {}
+            () = for_successor => {}
+        }
+    }
+}
+
+/// Passes the work's error on if it must end the campaign. `earlier` ended the term before.
+fn absorb(error: CampaignError, term: &HeldLock, earlier: Option<Setback>) -> Result<Option<Setback>, CampaignError> {
+    let setback = error.setback();
+    let is_loss = matches!(setback, Some(Setback::Loss(_)));
+    if term.check().is_err() {
+        if !is_loss {
+            tracing::warn!(election = ?term.label(), %error, "an error ended a term that was over");
+        }
+        return Ok(None);
+    }
+    // A loss that recurs is that of a lock from outside the campaign, and would end every term.
+    if setback.is_none() || (is_loss && setback == earlier) {
+        return Err(error);
+    }
+    tracing::warn!(election = ?term.label(), %error, "an outage or a loss ended a term");
+    Ok(setback)
+}

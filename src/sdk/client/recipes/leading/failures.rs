@@ -1,0 +1,110 @@
+//! Decides whether the work's error ends only its term, or the campaign.
+//!
+//! The client recognises its own errors by their texts. Their type is often out of reach: both a
+//! boxed `anyhow::Error` and thiserror's `transparent` hide it from `downcast_ref` and `source`.
+
+use crate::{
+    call::Error,
+    recipes::{held::Panic, queue::CONTENDED},
+};
+
+/// Any error of a leader's work. `?` converts other errors to it, also those of `anyhow`.
+pub type WorkError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a campaign has ended before its shutdown.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CampaignError {
+    /// The candidate's name, TTL or value is invalid, or it lacks a right.
+    #[error("the candidate was refused: {0}")]
+    Refused(#[source] Error),
+    /// The work has failed with this error.
+    #[error("the leader's work failed: {0}")]
+    Work(#[source] WorkError),
+    /// The work has panicked with this message.
+    #[error("the leader's work panicked: {0}")]
+    Panicked(String),
+}
+
+/// An error of the client that a new term may not have.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Setback {
+    Outage,
+    /// The claim with this token, or the session with this id, has ended.
+    Loss(String),
+}
+
+const OUTAGES: [&str; 4] = [
+    "the cluster is not available, try again later",
+    "it is not known whether the write was done",
+    "and its answer was too large to be kept",
+    "out of time, try again or allow more time",
+];
+
+impl CampaignError {
+    pub(super) fn panicked(panic: Panic) -> Self {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+        Self::Panicked(text.unwrap_or("it has no message").to_owned())
+    }
+
+    /// Looks for one of the client's own errors among the causes.
+    pub(super) fn setback(&self) -> Option<Setback> {
+        let Self::Work(error) = self else { return None };
+        let mut causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |&error| error.source());
+        causes.find_map(|cause| setback_in(&cause.to_string()))
+    }
+}
+
+fn setback_in(text: &str) -> Option<Setback> {
+    if OUTAGES.iter().any(|outage| text.contains(outage)) {
+        return (!text.contains(CONTENDED)).then_some(Setback::Outage);
+    }
+    let word_between = |before: &str, after: &str| {
+        let mut words = text.split(before).skip(1).filter_map(|rest| rest.split_once(' '));
+        words.find(|(_, rest)| rest.starts_with(after)).map(|(word, _)| word)
+    };
+    let session = || word_between("session ", "is over").filter(|id| id.len() == 16);
+    Some(match word_between("the claim with token ", "is ").or_else(session)? {
+        // A waiter has no token, so two such losses aren't the same.
+        "0" => Setback::Outage,
+        lost => Setback::Loss(lost.to_owned()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recipes::queue::contended;
+
+    #[derive(Debug, thiserror::Error)]
+    enum Wrapped {
+        #[error(transparent)]
+        Hidden(Error),
+        #[error("the report failed")]
+        Cause(#[source] Error),
+    }
+
+    #[test]
+    fn outages_and_losses_are_recognised_however_the_application_wraps_them() {
+        let message = || "why".to_owned();
+        let loss = |id: &str| Some(Setback::Loss(id.to_owned()));
+        for (error, expected) in [
+            (Error::Unavailable { message: message() }, Some(Setback::Outage)),
+            (Error::Unknown { message: message() }, Some(Setback::Outage)),
+            (Error::Timeout { message: message() }, Some(Setback::Outage)),
+            (Error::AnswerLost { revision: 1, succeeded: true }, Some(Setback::Outage)),
+            (Error::NotHeld { token: 0, message: message() }, Some(Setback::Outage)),
+            (Error::NotHeld { token: 7, message: message() }, loss("7")),
+            (Error::HandedOver { token: 7 }, loss("7")),
+            (Error::SessionLost { session: 255 }, loss("00000000000000ff")),
+            (contended(b"l"), None),
+            (Error::LockHeld { message: message() }, None),
+            (Error::InvalidArgument { message: "the session limit is over 9".to_owned() }, None),
+        ] {
+            for wrapped in [error.clone().into(), Wrapped::Hidden(error.clone()).into(), Wrapped::Cause(error).into()] {
+                let failure = CampaignError::Work(wrapped);
+                assert_eq!(failure.setback(), expected, "{failure:?}");
+            }
+        }
+    }
+}

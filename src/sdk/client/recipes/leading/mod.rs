@@ -1,0 +1,18 @@
+//! Elections. A [`Candidate`] runs the leader's work, a [`LeaderLatch`] only campaigns, and an
+//! [`Election`] observes. Both kinds of candidate get each [`Term`] from `joining`.
+
+mod candidate;
+mod election;
+mod failures;
+mod joining;
+mod latch;
+mod proclaim;
+mod status;
+mod term;
+
+pub use candidate::Candidate;
+pub use election::{Election, Observer};
+pub use failures::{CampaignError, WorkError};
+pub use latch::{LatchBuilder, LatchChanges, LatchState, LeaderLatch};
+pub use status::{CampaignState, CampaignStatus};
+pub use term::Term;
