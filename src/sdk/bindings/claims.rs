@@ -4,9 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::FutureExt as _;
-use ringfence_client::{Client, Error, Lock, LockGuard, LockMode, Once, OnceTurn, SessionOptions};
-use tokio::time::{Instant, sleep};
+use ringfence_client::{Client, Lock, LockGuard, LockMode, SessionOptions};
+use tokio::time::Instant;
 
 use crate::{
     arguments::Arguments,
@@ -16,11 +15,6 @@ use crate::{
     keeper::{Owned, Purpose},
     value::Value,
 };
-
-/// Pause before a candidate tries again, so that quick failures don't make it spin.
-const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
-/// A candidate logs its failures at most this often.
-const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The arguments that are common to locks, sets of locks, elections and `once` jobs.
 struct Request {
@@ -142,7 +136,7 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
 /// closed. Pauses first if an error has ended the candidate's last term.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
-        let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
+        let (_, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
         if let Some(priority) = arguments.optional("priority", Arguments::integer)? {
             let too_high = |_| Failure::invalid(format!("`priority` must be 0 to 65535, not {priority}"));
             lock = lock.priority(u16::try_from(priority).map_err(too_high)?);
@@ -151,10 +145,7 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
         let has_led = arguments.flag(arguments.spelt("has_led", "hasLed"))?;
         let has_failed = arguments.flag(arguments.spelt("has_failed", "hasFailed"))?;
         arguments.finish()?;
-        if has_failed {
-            connection.while_open(sleep(CAMPAIGN_PAUSE).map(Ok)).await?;
-        }
-        let guard = connection.while_open(acquire_through_outages(&name, lock, has_led)).await?;
+        let guard = connection.while_open(async { Ok(Box::new(lock.next_term(has_led, has_failed).await?)) }).await?;
         Result::Ok(Hold::start(
             connection,
             None,
@@ -164,75 +155,18 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     elected.await.or_else(null_if_closed)
 }
 
-async fn acquire_through_outages(name: &[u8], lock: Lock, has_led: bool) -> Result<Box<LockGuard>> {
-    let (began, mut reported) = (Instant::now(), None);
-    loop {
-        match lock.clone().acquire().await {
-            Err(error) if !error.ends_campaign(if has_led { Duration::MAX } else { began.elapsed() }) => {
-                if reported.is_none_or(|at: Instant| at.elapsed() > REPORT_PAUSE) {
-                    tracing::warn!(election = ?String::from_utf8_lossy(name), %error, "the candidate tries again");
-                    reported = Some(Instant::now());
-                }
-                sleep(CAMPAIGN_PAUSE).await;
-            }
-            granted => return Ok(Box::new(granted?)),
-        }
-    }
-}
-
-fn is_interruption(error: &Error) -> bool {
-    matches!(error, Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. })
-}
-
-/// Checks whether the `once` job has already succeeded. Returns false during an outage. The caller
-/// then waits for the lock, and that wait either outlasts the outage or fails with the outage's
-/// error.
-async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
-    let finished = match timeout {
-        Some(Duration::ZERO) => return Ok(once.finished().await?.is_some()),
-        Some(timeout) => tokio::time::timeout(timeout, once.finished()).await.unwrap_or(Ok(None)),
-        None => once.finished().await,
-    };
-    match finished {
-        Err(error) if error.is_transient() => Ok(false),
-        finished => Ok(finished?.is_some()),
-    }
-}
-
 /// Waits for the caller's turn to run a `once` job. Returns null if the job has already succeeded.
 pub async fn once(mut arguments: Arguments) -> Result<Value> {
     let (name, Request { connection, lock, .. }) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
-    let mut once = connection.client()?.once(name);
+    let mut once = connection.client()?.once(name).with_lock(|_| timeout.into_iter().fold(lock, Lock::wait));
     if let Some(keep) = arguments.optional("keep", Arguments::positive_duration)? {
         once = once.keep(keep);
     }
     arguments.finish()?;
-    let turn = connection.while_open(async {
-        let began = Instant::now();
-        // Check before locking, so that callers that arrive after the job has succeeded don't queue
-        // for the lock. In that queue they could time out while waiting for each other.
-        if has_succeeded(&once, timeout).await? {
-            return Ok(None);
-        }
-        loop {
-            let guard = match timeout.filter(|timeout| !timeout.is_zero()) {
-                Some(timeout) => match lock.clone().wait(timeout.saturating_sub(began.elapsed())).acquire().await {
-                    Err(Error::Timeout { .. }) if once.finished().await?.is_some() => return Ok(None),
-                    granted => Box::new(granted.map_err(Failure::of_wait)?),
-                },
-                None => acquire(lock.clone(), timeout).await?,
-            };
-            match once.begin(&guard).await {
-                Ok(OnceTurn::Ours(run)) => return Ok(Some(Owned::Lock(guard, Purpose::Run(run)))),
-                Err(error) if is_interruption(&error) => {}
-                finished_or_failed => {
-                    let _ = guard.release().await;
-                    return finished_or_failed.map(|_| None).map_err(Failure::of_wait);
-                }
-            }
-        }
-    });
-    let owned = turn.await?;
+    // A call that doesn't wait times out only in an outage.
+    let failure = if timeout == Some(Duration::ZERO) { Failure::from } else { Failure::of_wait };
+    let turn = connection.while_open(async { once.turn().await.map_err(failure) }).await?;
+    let owned = turn.map(|(guard, run)| Owned::Lock(Box::new(guard), Purpose::Run(run)));
     Ok(owned.map(|owned| Hold::start(connection, None, owned)).into())
 }

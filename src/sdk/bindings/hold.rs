@@ -11,7 +11,7 @@ use crate::{
     arguments::Arguments,
     connection::Connection,
     failure::{Failure, Result},
-    keeper::{CLIENT_CLOSED, End, Keeper, Owned, REVOKED, SESSION_ENDED, State, Work},
+    keeper::{CLIENT_CLOSED, End, Handles, Keeper, Owned, REVOKED, SESSION_ENDED, State, Work, cause},
     scope::Scope,
     value::{Handle, Value},
 };
@@ -21,7 +21,7 @@ use crate::{
 pub struct Hold {
     pub connection: Arc<Connection>,
     /// `None` once the hold has ended, because a `Session` would keep its client's sockets open.
-    session: Arc<Mutex<Option<Session>>>,
+    handles: Arc<Mutex<Option<Handles>>>,
     /// Used only if this hold is a session. Ending the scope ends the locks that were taken under
     /// the session.
     scope: Arc<Scope>,
@@ -60,10 +60,13 @@ impl Hold {
         if parent.is_some_and(|parent| parent.check().is_err()) {
             state.end(End::Lost(SESSION_ENDED));
         }
-        let (id, session, scope) = (session.id(), Arc::new(Mutex::new(Some(session))), Arc::<Scope>::default());
-        let keeper = Keeper { state: state.clone(), session: session.clone(), scope: scope.clone(), endings, report };
+        let id = session.id();
+        let lock = if let Owned::Lock(guard, _) = &owned { Some(guard.handle()) } else { None };
+        let handles = Arc::new(Mutex::new(Some((session, lock))));
+        let scope = Arc::<Scope>::default();
+        let keeper = Keeper { state: state.clone(), handles: handles.clone(), scope: scope.clone(), endings, report };
         tokio::spawn(keeper.keep(owned));
-        let hold = Self { connection, session, scope, claims, state, released, proclaiming: Default::default() };
+        let hold = Self { connection, handles, scope, claims, state, released, proclaiming: Default::default() };
         Value::map([
             ("token", hold.claims.first().map_or(0, |claim| claim.token).into()),
             ("claims", Value::List(hold.claims.iter().map(describe).collect())),
@@ -73,9 +76,13 @@ impl Hold {
         ])
     }
 
+    pub fn handles(&self) -> Result<Handles> {
+        let handles = self.handles.lock().clone();
+        handles.ok_or_else(|| self.lose(SESSION_ENDED))
+    }
+
     pub fn session(&self) -> Result<Session> {
-        let session = self.session.lock().clone();
-        session.ok_or_else(|| self.lose(SESSION_ENDED))
+        Ok(self.handles()?.0)
     }
 
     /// Records the state of the protected work. Does nothing once the package has released the
@@ -101,7 +108,7 @@ impl Hold {
         let end = *self.state.end.borrow();
         match end {
             Some(end) => Err(self.state.failure(end)),
-            None if self.session.lock().as_ref().is_some_and(Session::is_valid) => Ok(()),
+            None if self.handles.lock().as_ref().is_some_and(|(session, _)| session.is_valid()) => Ok(()),
             None => Err(self.lose("its session is over")),
         }
     }
@@ -146,7 +153,10 @@ impl Hold {
             failure = self.failed() => return Err(failure),
         };
         answer.map_err(|error| match error {
-            Error::NotHeld { .. } | Error::SessionLost { .. } => self.lose(REVOKED),
+            Error::NotHeld { .. } | Error::SessionLost { .. } => {
+                let loss = self.handles().ok().and_then(|(_, lock)| lock?.loss());
+                self.lose(loss.map_or(REVOKED, cause))
+            }
             other => self.check().err().unwrap_or_else(|| other.into()),
         })
     }

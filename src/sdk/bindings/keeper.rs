@@ -8,7 +8,7 @@ use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::D
 
 use futures::{FutureExt as _, future::select_all};
 use parking_lot::Mutex;
-use ringfence_client::{Error, LockGuard, Loss, OnceRun, Session};
+use ringfence_client::{Error, HeldLock, LockGuard, Loss, OnceRun, Session};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -26,12 +26,18 @@ const PANICKED: &str = "the task that watches it has panicked";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
-/// How long a leader pauses after a member has refused its request to wait for a successor. Members
-/// may refuse that request during an upgrade.
-const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
-/// How long a leader that was told to hand over can still write, unless its TTL is longer. Work
-/// that only stops at a failed write would otherwise never hand over.
-const HAND_OVER_TIME: Duration = Duration::from_secs(60);
+
+pub fn cause(loss: Loss) -> &'static str {
+    match loss {
+        Loss::Lapsed => LAPSED,
+        Loss::Revoked => REVOKED,
+        Loss::HeldTooLong => HELD_TOO_LONG,
+        _ => SESSION_ENDED,
+    }
+}
+
+/// A hold's session, and its lock unless the hold is that session itself.
+pub type Handles = (Session, Option<HeldLock>);
 
 /// The state of the work that a hold protects, as the package reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,7 +140,7 @@ impl State {
 /// The task that owns a lock or session until it ends.
 pub struct Keeper {
     pub state: State,
-    pub session: Arc<Mutex<Option<Session>>>,
+    pub handles: Arc<Mutex<Option<Handles>>>,
     pub scope: Arc<Scope>,
     /// One receiver for the client's scope, and one for the parent session's scope if there is one.
     /// Each is paired with the cause to report when that scope ends.
@@ -148,18 +154,12 @@ impl Keeper {
             biased;
             end = self.state.ended() => end,
             cause = first_ending(&mut self.endings) => End::Lost(cause),
-            loss = AssertUnwindSafe(owned.lost()).catch_unwind() => End::Lost(match loss {
-                Ok(Loss::Lapsed) => LAPSED,
-                Ok(Loss::Revoked) => REVOKED,
-                Ok(Loss::HeldTooLong) => HELD_TOO_LONG,
-                Ok(_) => SESSION_ENDED,
-                Err(_) => PANICKED,
-            }),
+            loss = AssertUnwindSafe(owned.lost()).catch_unwind() => End::Lost(loss.map_or(PANICKED, cause)),
             yielded = AssertUnwindSafe(owned.hand_over(&self.state)).catch_unwind() => {
                 End::Lost(if yielded.is_ok() { YIELDED } else { PANICKED })
             }
         });
-        self.session.lock().take();
+        self.handles.lock().take();
         let is_set = matches!(&owned, Owned::Lock(guard, _) if guard.claims().len() > 1);
         let is_still_held = match end {
             End::Released { .. } | End::Lost(CLIENT_CLOSED | SESSION_ENDED) => true,
@@ -262,16 +262,9 @@ impl Owned {
     /// too long. Never returns unless the hold's purpose is `YieldsAfter`.
     async fn hand_over(&self, state: &State) {
         let Self::Lock(guard, Purpose::YieldsAfter(after)) = self else { return pending().await };
-        let mut has_warned = false;
-        while let Err(error) = guard.successor(*after).await {
-            let is_loss = matches!(error, Error::NotHeld { .. } | Error::SessionLost { .. });
-            if !is_loss && !std::mem::replace(&mut has_warned, true) {
-                tracing::warn!(%error, "the leader can't watch for a successor, so it doesn't yield for now");
-            }
-            sleep(SUCCESSOR_PAUSE).await;
-        }
+        let grace = guard.outranked(*after).await;
         state.is_handing_over.send_replace(true);
-        sleep(HAND_OVER_TIME.max(guard.session().ttl())).await;
+        sleep(grace).await;
     }
 
     /// Releases the lock or closes the session. Fails only if the lock or session was already lost.

@@ -9,7 +9,6 @@ use crate::{
     arguments::Arguments,
     failure::{Failure, Result},
     hold::Hold,
-    keeper::REVOKED,
     sweep,
     transaction::{self, Draft, Step},
     value::Value,
@@ -109,15 +108,10 @@ impl Keys {
     /// token.
     async fn write(&self, op: Op) -> Result<OpResult> {
         let Some(hold) = &self.hold else { return Ok(self.unfenced(op).await?) };
-        if hold.claims.is_empty() {
-            return hold.guard(self.unfenced(op)).await;
+        match hold.handles()? {
+            (_, Some(lock)) => hold.guard(lock.kv().apply(op)).await,
+            (_, None) => hold.guard(self.unfenced(op)).await,
         }
-        let fence = hold.claims.iter().fold(Txn::new(), |txn, claim| txn.when_holds(&claim.name, claim.token));
-        let mut answer = hold.guard(self.kv.txn(fence.then(op))).await?;
-        if !answer.succeeded {
-            return Err(hold.lose(REVOKED));
-        }
-        answer.results.pop().ok_or_else(|| Failure::internal("a transaction returned no result"))
     }
 
     async fn unfenced(&self, op: Op) -> ringfence_client::Result<OpResult> {

@@ -47,7 +47,10 @@ struct Warnings;
 
 impl Subscriber for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && *metadata.level() <= Level::WARN
+        // The packages raise an error for a loss.
+        metadata.is_event()
+            && metadata.target() != ringfence_client::LOSS_LOG_TARGET
+            && *metadata.level() <= Level::WARN
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

@@ -1,13 +1,13 @@
 //! Streams the changes of keys and elections. A package reads a stream in numbered batches.
 
-use std::{collections::HashSet, future::ready, sync::Arc, time::Duration};
+use std::{collections::HashSet, future::ready, sync::Arc};
 
 use bytes::Bytes;
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, AbortHandle, BoxStream},
 };
-use ringfence_client::{Client, Error, Event, EventKind, KeyValue, LeaderView, WatchItem, WatchOptions, Watcher};
+use ringfence_client::{Event, EventKind, KeyValue, LeaderView, WatchItem, WatchOptions};
 use tokio::sync::{Mutex, oneshot};
 
 use crate::{
@@ -16,9 +16,6 @@ use crate::{
     failure::Result,
     value::Value,
 };
-
-/// The pause before retrying a watch's start, so that quick failures don't cause a busy loop.
-const START_PAUSE: Duration = Duration::from_millis(100);
 
 type Batches = BoxStream<'static, ringfence_client::Result<Vec<Value>>>;
 
@@ -105,23 +102,9 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
     let shows_claims = arguments.optional("claims", Arguments::flag)? != Some(false);
     arguments.finish()?;
     let client = connection.client()?;
-    let items = stream::once(start(client, options)).try_flatten();
+    let items = stream::once(async move { client.watch_when_available(options).await }).try_flatten();
     let mut changes = Changes { shows_claims, state: Vec::new(), claims: HashSet::new() };
     Ok(open(connection, items.try_filter_map(move |item| ready(Ok(changes.describe(item)))).boxed()))
-}
-
-/// Starts a watch, and keeps retrying while the cluster is unavailable.
-async fn start(client: Client, options: WatchOptions) -> ringfence_client::Result<Watcher> {
-    let mut has_warned = false;
-    loop {
-        match client.watch(options.clone()).await {
-            Err(error @ Error::Unavailable { .. }) if !std::mem::replace(&mut has_warned, true) => {
-                tracing::warn!(%error, "the wait goes on");
-            }
-            Err(Error::Unavailable { .. }) => tokio::time::sleep(START_PAUSE).await,
-            started => return started,
-        }
-    }
 }
 
 /// Turns the items of a watch into batches of whole revisions.
