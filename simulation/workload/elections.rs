@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{
     ended,
-    locks::{fenced_put, write_register},
+    locks::{fenced_put, put_as_holder, write_register},
     worker::Worker,
 };
 use crate::history::{Action, Answer, Ended, Mode, Observed, Time, text};
@@ -78,6 +78,7 @@ async fn lead(worker: &mut Worker, latch: &LeaderLatch, election: &str, token: u
             0 | 1 => proclaim(worker, latch, election, token).await,
             2 => fenced_put(worker, election, token).await,
             3 => write_register(worker, election, token).await,
+            4 if let Some(term) = latch.term() => put_as_holder(worker, election, &term).await,
             _ => {}
         }
     }

@@ -121,10 +121,8 @@ async fn session(client: &Client, key: &str) -> Result<(), Error> {
 }
 
 async fn lock(client: &Client, key: &str) -> Result<(), Error> {
-    let guard = client.lock(key).ttl(TTL).wait(DEADLINE).acquire().await?;
-    let txn = Txn::new().when_holds(key, guard.token()).then(Op::put(format!("{key}/fenced"), "x"));
-    client.kv().txn(txn).await?;
-    guard.release().await
+    let lock = client.lock(key).ttl(TTL).wait(DEADLINE);
+    lock.run(|lock| async move { lock.kv().put(format!("{key}/fenced"), "x").await.map(drop) }).await
 }
 
 /// Checks that an owner learns of a forced release.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Claim, Client, LockGuard, LockMode, Op, Session, Txn};
+use ringfence_client::{Claim, Client, HeldLock, LockGuard, LockMode, Op, Session, Txn};
 
 use super::{
     Sharing, ended,
@@ -161,7 +161,8 @@ async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
         }
         if believe(worker, wanted, guard) {
             match worker.below(8) {
-                0 | 1 => fenced_put(worker, &wanted.lock, guard.token()).await,
+                0 => fenced_put(worker, &wanted.lock, guard.token()).await,
+                1 => put_as_holder(worker, &wanted.lock, guard).await,
                 2 => write_register(worker, &wanted.lock, guard.token()).await,
                 3 => drop(worker.stop().or(guard.session().renew()).await),
                 _ => {}
@@ -229,7 +230,18 @@ async fn late(worker: &mut Worker, lock: &str, token: u64) {
     }
 }
 
-/// Writes a key, on condition that the token still owns the lock.
+/// Writes a key through the lock's own API. After an error, the write may still have been applied.
+pub(super) async fn put_as_holder(worker: &Worker, lock: &str, held: &HeldLock) {
+    let key = format!("f/{lock}");
+    let value = worker.value();
+    let put = held.kv().put(key.clone(), value.clone());
+    let action = Action::FencedPut { lock: lock.to_owned(), token: held.token(), key, value };
+    let call = worker.call(action, put, |put| Answer::Wrote { revision: put.revision }, |_| Ended::Unknown);
+    worker.stop().or(call).await;
+}
+
+/// Writes a key, on condition that the token still owns the lock. No local check comes first, so
+/// stale tokens reach the cluster.
 pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
     let (key, value) = (format!("f/{lock}"), worker.value());
     let txn = Txn::new().when_holds(lock, token).then(Op::put(&key, &value));

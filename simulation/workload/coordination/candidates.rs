@@ -1,15 +1,15 @@
 //! Candidates with priorities. A waiting candidate lets higher-ranked candidates go first, and a
 //! leader yields to a higher-ranked candidate.
 
-use std::time::Duration;
+use std::{sync::Mutex, time::Duration};
 
-use ringfence_client::{Client, Error};
+use ringfence_client::{Client, Error, Term, WorkError};
 use ringfence_probes::hit;
 use tokio::time::sleep;
 
 use super::{calm::new_client, marks};
 use crate::{
-    history::{Answer, Ended, Mode, coordination::Leading},
+    history::{Answer, Ended, Mode, Time, coordination::Leading},
     workload::{
         elections::{self, stood},
         worker::Worker,
@@ -68,68 +68,52 @@ pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
 }
 
 impl Candidacy<'_> {
-    /// Campaigns again and again: with a `LeaderLatch`, or with a lock as the Python and Node
-    /// packages do.
+    /// Campaigns again and again: with a `LeaderLatch`, or with a `Candidate`.
     async fn campaign(&self) {
         match self.priority % 2 {
             0 => self.with_latch().await,
-            _ => self.with_lock().await,
-        }
-    }
-
-    async fn with_latch(&self) {
-        let mut since = self.worker.recorder().now();
-        let latch = self.client.latch(&self.election).priority(self.priority).ttl(TTL).start();
-        while let Ok(token) = latch.wait_for_leadership().await {
-            stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
-            since = self.worker.recorder().now();
-            let leads = || latch.has_leadership() && latch.token() == Some(token);
-            if self.lead(token, leads, latch.successor(self.yield_after)).await {
-                drop(latch.step_down().await);
-            }
+            _ => self.with_work().await,
         }
         sleep(POLL_INTERVAL).await;
     }
 
-    async fn with_lock(&self) {
-        loop {
-            let since = self.worker.recorder().now();
-            let Ok(guard) = self.client.lock(&self.election).priority(self.priority).ttl(TTL).acquire().await else {
-                sleep(POLL_INTERVAL).await;
-                continue;
-            };
-            let token = guard.token();
-            stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
-            self.lead(token, || guard.is_valid(), guard.successor(self.yield_after)).await;
-            drop(guard.release().await);
+    async fn with_latch(&self) {
+        let since = Mutex::new(self.worker.recorder().now());
+        let latch = self.client.latch(&self.election).priority(self.priority).ttl(TTL).start();
+        while let Ok(term) = latch.wait_for_term().await {
+            tokio::select! {
+                biased;
+                _ = self.lead(term, &since) => {}
+                Ok(_) = latch.successor(self.yield_after) => {
+                    hit(marks::YIELDED);
+                    drop(latch.step_down().await);
+                }
+            }
         }
     }
 
-    /// Leads until the leadership is lost or a successor is waiting. Returns true if a successor is
-    /// waiting.
-    async fn lead<T>(
-        &self,
-        token: u64,
-        leads: impl Fn() -> bool,
-        successor: impl Future<Output = Result<T, Error>>,
-    ) -> bool {
-        let (recorder, priority) = (self.worker.recorder(), self.priority);
-        let believing = async {
-            while recorder.belief(self.worker.me(), &self.election, Mode::Exclusive, token, &leads) {
-                if self.election == CONTEST {
-                    let leading = Leading { at: recorder.now(), priority, token };
-                    recorder.add(|history| history.coordination.leading.push(leading));
-                }
-                sleep(POLL_INTERVAL).await;
+    async fn with_work(&self) {
+        let since = Mutex::new(self.worker.recorder().now());
+        let candidate = self.client.election(&self.election).candidate().priority(self.priority).ttl(TTL);
+        drop(candidate.yield_after(self.yield_after).while_leading(|term| self.lead(term, &since)).await);
+    }
+
+    /// Leads until the term ends or is handed over. The term's claim was made after `since`.
+    async fn lead(&self, term: Term, since: &Mutex<Time>) -> Result<(), WorkError> {
+        let recorder = self.worker.recorder();
+        let token = term.token();
+        let since = std::mem::replace(&mut *since.lock().expect("no holder panics"), recorder.now());
+        stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
+        while recorder.belief(self.worker.me(), &self.election, Mode::Exclusive, token, || term.is_valid()) {
+            if self.election == CONTEST {
+                let leading = Leading { at: recorder.now(), priority: self.priority, token };
+                recorder.add(|history| history.coordination.leading.push(leading));
             }
-        };
-        tokio::select! {
-            biased;
-            () = believing => false,
-            Ok(_) = successor => {
+            if let Err(error @ Error::HandedOver { .. }) = term.sleep(POLL_INTERVAL).await {
                 hit(marks::YIELDED);
-                true
+                return Err(error.into());
             }
         }
+        Ok(())
     }
 }

@@ -3,14 +3,15 @@
 
 mod candidate;
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 
-use ringfence_client::{Client, Error, LockGuard, OnceTurn, Op, Result, Txn, WatchItem, WatchOptions};
+use futures::{FutureExt as _, future::try_join_all};
+use ringfence_client::{CampaignError, Candidate, Client, Error, HeldLock, Result, Term, WatchItem, WatchOptions};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, stdin},
     runtime::{Builder, Handle},
-    sync::mpsc,
+    sync::{Mutex, Notify, mpsc},
 };
 
 /// One lock, campaign or watch, and the later commands for it.
@@ -37,6 +38,10 @@ fn describe<T>(result: Result<T>) -> String {
     }
 }
 
+fn describe_campaign(result: Result<(), CampaignError>) -> String {
+    result.err().map(|error| error.to_string()).unwrap_or_default()
+}
+
 fn job_failed() -> Error {
     Error::InvalidArgument { message: "the job failed".to_owned() }
 }
@@ -48,19 +53,19 @@ impl Job {
 
     async fn run(mut self) {
         let result = match text(&self.command, "do") {
-            "lock" => self.lock().await,
-            "lead" => self.lead().await,
-            "once" => self.once().await,
-            "serve" => self.serve().await,
+            "lock" => describe(self.lock().await),
+            "lead" => describe_campaign(self.lead().await),
+            "once" => describe(self.once().await),
+            "serve" => describe_campaign(self.serve().await),
             "deploy" => {
                 // With worker threads, a flush can overtake the client's other tasks.
                 let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
                 Box::leak(Box::new(runtime.expect("a thread starts"))).spawn(self.deploy());
                 return;
             }
-            _ => self.watch().await,
+            _ => describe(self.watch().await),
         };
-        say(&self.command, "ended", describe(result));
+        say(&self.command, "ended", result);
     }
 
     async fn lock(&mut self) -> Result<()> {
@@ -72,107 +77,91 @@ impl Job {
             guard = lock.acquire() => guard?,
             _ = self.inbox.recv() => return Err(Error::Closed),
         };
-        say(&self.command, "acquired", guard.token());
-        let report_loss = async {
-            guard.lost().await;
-            say(&self.command, "lost", true);
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = report_loss => {}
-            () = work(&mut self.inbox, &guard) => {}
-        }
+        work(&self.command, &mut self.inbox, &guard).await;
         guard.release().await
     }
 
-    async fn lead(&mut self) -> Result<()> {
-        let latch = self.client.latch(text(&self.command, "name")).ttl(self.millis("ttl")).start();
-        loop {
-            let token = latch.wait_for_leadership().await?;
-            say(&self.command, "acquired", token);
-            let (mut changes, mut is_lost) = (latch.changes(), false);
-            loop {
-                tokio::select! {
-                    _ = changes.next(), if !is_lost => {
-                        is_lost = latch.token() != Some(token);
-                        if is_lost {
-                            say(&self.command, "lost", true);
-                        }
-                    }
-                    command = self.inbox.recv() => match command {
-                        Some(command) if command["do"] == "check" => say(&command, "held", latch.token() == Some(token)),
-                        _ if is_lost => break,
-                        _ => return latch.close().await,
-                    },
-                }
-            }
-        }
+    fn candidate(&self, suffix: &str) -> Candidate {
+        let name = format!("{}{suffix}", text(&self.command, "name"));
+        self.client.election(name).candidate().ttl(self.millis("ttl"))
+    }
+
+    async fn lead(&mut self) -> Result<(), CampaignError> {
+        let stop = &Arc::new(Notify::new());
+        // The suite's work runs until its `finish`, even after a loss.
+        let candidate = self.candidate("").interrupt(false).until(stop.clone().notified_owned());
+        let command = &self.command;
+        let inbox = &Mutex::new(&mut self.inbox);
+        let lead = |term: Term| async move {
+            work(command, *inbox.lock().await, &term).await;
+            term.check()?;
+            stop.notify_one();
+            Ok(())
+        };
+        candidate.while_leading(lead).await
     }
 
     async fn once(&mut self) -> Result<()> {
-        let once = self.client.once(text(&self.command, "name"));
-        let guard = self.client.lock(once.name()).ttl(self.millis("ttl")).acquire().await?;
-        let turn = once.begin(&guard).await?;
-        let ran = matches!(turn, OnceTurn::Ours(_));
-        if let OnceTurn::Ours(run) = turn {
-            say(&self.command, "acquired", guard.token());
-            if self.inbox.recv().await.is_none_or(|command| command["do"] != "finish") {
-                return Err(job_failed());
+        let once = self.client.once(text(&self.command, "name")).with_lock(|lock| lock.ttl(self.millis("ttl")));
+        let Self { command, inbox, .. } = self;
+        let command = &*command;
+        let cancelled = &Notify::new();
+        let job = |lock: HeldLock| async move {
+            say(command, "acquired", lock.token());
+            match text(&inbox.recv().await.unwrap_or_default(), "do") {
+                "finish" => return Ok(()),
+                "cancel" => cancelled.notify_one(),
+                _ => return Err(job_failed()),
             }
-            run.finish().await?;
-        }
-        say(&self.command, "ran", ran);
-        guard.release().await
-    }
-
-    async fn deploy(mut self) -> Result<()> {
-        let client = Client::from_environment()?.with_deadline(Duration::from_mins(1));
-        let name = text(&self.command, "name");
-        let leader = client.latch(name).ttl(self.millis("ttl")).start();
-        let standby = client.latch(format!("{name}-standby")).ttl(self.millis("ttl")).start();
-        say(&self.command, "acquired", leader.wait_for_leadership().await?);
-        self.inbox.recv().await;
-        leader.close().await?;
-        standby.close().await?;
-        client.flush().await;
-        std::process::exit(0)
-    }
-
-    /// A latch never sees the work's errors, so the program itself ends the term.
-    async fn serve(&self) -> Result<()> {
-        let latch = self.client.latch(text(&self.command, "name")).ttl(self.millis("ttl")).start();
-        loop {
-            let token = latch.wait_for_leadership().await?;
-            say(&self.command, "acquired", token);
-            if self.command["value"] == "fail" {
-                return Err(job_failed());
-            }
-            let still_leads = tokio::select! {
-                () = candidate::term_ends(&latch, token) => false,
-                _ = self.step() => true,
-            };
-            say(&self.command, "stopped", true);
-            if still_leads {
-                let _ = latch.step_down().await;
-            }
+            pending().await
+        };
+        tokio::select! {
+            ran = once.run(job) => ran.map(|ran| say(command, "ran", ran.is_some())),
+            () = cancelled.notified() => Err(Error::Closed),
         }
     }
 
-    async fn step(&self) -> Result<()> {
+    async fn deploy(mut self) {
+        let candidates = ["", "-standby"].map(|suffix| self.candidate(suffix));
+        let stop = async move { self.inbox.recv().await }.shared();
+        let lead = |term: Term| {
+            say(&self.command, "acquired", term.token());
+            async move { Err(term.stopping().await.into()) }
+        };
+        let ended = try_join_all(candidates.map(|one| one.until(stop.clone()).while_leading(lead))).await;
+        std::process::exit(ended.is_err().into())
+    }
+
+    async fn serve(&self) -> Result<(), CampaignError> {
+        let lead = |term: Term| async move {
+            say(&self.command, "acquired", term.token());
+            let _stopped = SaysStopped(&self.command);
+            Ok(self.step(&term).await?)
+        };
+        self.candidate("").while_leading(lead).await
+    }
+
+    async fn step(&self, term: &Term) -> Result<()> {
         let limit = self.millis(if self.command["limit"].is_null() { "ttl" } else { "limit" });
-        if self.command["value"] == "read" {
+        let name = format!("{}-job", text(&self.command, "name"));
+        let job = |_| {
             say(&self.command, "working", true);
-            loop {
-                self.client.kv().with_deadline(limit).get("key").await?;
-                tokio::time::sleep(Duration::from_millis(100)).await;
+            pending::<Result<()>>()
+        };
+        match text(&self.command, "value") {
+            "fail" => return Err(job_failed()),
+            "once" => return self.client.once(name).with_lock(|lock| lock.ttl(limit)).run(job).await.map(drop),
+            "read" => {
+                say(&self.command, "working", true);
+                loop {
+                    self.client.kv().with_deadline(limit).get("key").await?;
+                    term.sleep(Duration::from_millis(100)).await?;
+                }
             }
+            "swallow" => drop(term.stopping().await),
+            _ => {}
         }
-        let once = self.client.once(format!("{}-job", text(&self.command, "name")));
-        let guard = self.client.lock(once.name()).ttl(limit).acquire().await?;
-        let _turn = if self.command["value"] == "once" { Some(once.begin(&guard).await?) } else { None };
-        say(&self.command, "working", true);
-        guard.lost().await;
-        Ok(())
+        self.client.lock(name).ttl(limit).run(job).await
     }
 
     async fn watch(&mut self) -> Result<()> {
@@ -200,23 +189,49 @@ impl Job {
     }
 }
 
-async fn work(inbox: &mut mpsc::UnboundedReceiver<Value>, guard: &LockGuard) {
-    while let Some(command) = inbox.recv().await {
-        match text(&command, "do") {
-            "check" => say(&command, "held", guard.is_valid()),
-            "put" => {
-                let put = Op::put(text(&command, "name"), text(&command, "value"));
-                let kv = guard.session().kv().with_deadline(Duration::from_mins(1));
-                say(&command, "written", describe(kv.txn(Txn::new().when_holds_all(guard).then(put)).await));
-            }
-            "finish" => return,
-            _ => {}
-        }
+struct SaysStopped<'a>(&'a Value);
+
+impl Drop for SaysStopped<'_> {
+    fn drop(&mut self) {
+        say(self.0, "stopped", true);
     }
 }
 
+/// Obeys the suite's commands under a lock, until `finish`.
+async fn work(job: &Value, inbox: &mut mpsc::UnboundedReceiver<Value>, lock: &HeldLock) {
+    say(job, "acquired", lock.token());
+    let report_loss = async {
+        lock.lost().await;
+        say(job, "lost", true);
+        pending::<()>().await;
+    };
+    let obey = async {
+        while let Some(command) = inbox.recv().await {
+            match text(&command, "do") {
+                "check" => say(&command, "held", lock.is_valid()),
+                "put" => {
+                    let written = lock.kv().put(text(&command, "name"), text(&command, "value")).await;
+                    say(&command, "written", describe(written));
+                }
+                "finish" => return,
+                _ => {}
+            }
+        }
+    };
+    tokio::select! {
+        () = report_loss => {}
+        () = obey => {}
+    }
+}
+
+fn tasks_and_threads() -> std::io::Result<usize> {
+    let threads = std::fs::read_dir("/proc/self/task")?.flatten();
+    let names = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());
+    Ok(Handle::current().metrics().num_alive_tasks() + names.filter(|name| name.starts_with("ringfence")).count())
+}
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
+async fn main() -> std::result::Result<(), ringfence_client::WorkError> {
     if let Some(database) = std::env::args().nth(1) {
         return candidate::run(&database).await;
     }
@@ -237,7 +252,7 @@ async fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
                 jobs.retain(|_, job| job.send(command.clone()).is_ok());
                 say(&command, "closed", true);
             }
-            "count" => say(&command, "threads", Handle::current().metrics().num_alive_tasks()),
+            "count" => say(&command, "threads", tasks_and_threads()?),
             // A failed or cancelled `once` has ended already.
             "finish" => drop(jobs[text(&command, "id")].send(command.clone())),
             _ => jobs[text(&command, "id")].send(command.clone())?,
