@@ -153,6 +153,7 @@ STEPS = [
              f"{CLIENTS} fence election {SAFETY_RULES} && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
              f"{CLIENTS} go java lint unit"),
+    real("rust-manual", "compat", f"{CLIENTS} rust manual"),
     *only_in_all(
         real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc", needs=""),
         real("release", "compat", "scripts/release test"),

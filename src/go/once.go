@@ -67,7 +67,7 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 }
 
 // A onceRun is one call of Once. All clients record a run in the same key, its mark, as
-// docs/client.md describes. The mark is written before the job and never grows, so a full cluster
+// docs/clients.md describes. The mark is written before the job and never grows, so a full cluster
 // refuses a run before it begins.
 type onceRun struct {
 	client *Client

@@ -18,6 +18,7 @@ import campaigns  # noqa: F401 (It adds its scenarios.)
 import election
 import holders
 import libraries
+import rust_manual
 import settings
 import storm
 from drivers import Stage
@@ -130,6 +131,10 @@ def clients(names: list[str]) -> dict[str, str]:
             waiting[f"etcd's client fails {title}"] = partial(control, title)
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
+    if "rust" in commands and "manual" in parts:
+        busy["build Rust's manual"] = rust_manual.build
+        alone["rust-manual"] = partial(play, "rust-manual", rust_manual.examples, {})
+        alone["rust-programs"] = partial(play, "rust-programs", rust_manual.short_programs, {})
     # So many watches would starve the leases of other scenarios.
     alone |= {title: waiting.pop(title) for title in list(waiting) if "in_turns" in title}
     candidates = [name for name in election.CLIENTS if name in commands]

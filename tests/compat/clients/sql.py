@@ -74,6 +74,7 @@ class Database:
             self.addresses = {
                 "go": f"root@tcp(127.0.0.1:{port})/sys",
                 "java": f"jdbc:mysql://127.0.0.1:{port}/sys?user=root&sslMode=DISABLED",
+                "rust": f"mysql://root@127.0.0.1:{port}/sys",
             }
         with (stage.directory / f"{kind}.log").open("w") as log:
             process = stage.cleanups.enter_context(subprocess.Popen(server, stderr=log, **options))

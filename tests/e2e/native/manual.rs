@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
-use ringfence_client::{Client, Op, Result, Txn};
+use ringfence_client::{Client, Op, Result, Term, Txn, WorkError};
 use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, skip, wait::within};
 use tokio::{process::Command, sync::mpsc};
 
@@ -14,38 +14,32 @@ fn examples(language: &str) -> Vec<&'static str> {
     MANUAL.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language)).collect()
 }
 
-async fn write_report(_token: u64) {}
+async fn write_report(_token: u64) -> Result<()> {
+    Ok(())
+}
 
 async fn longest_hold(client: &Client) -> Result<()> {
-    let guard = client.lock("report").max_hold(Duration::from_secs(3600)).acquire().await?;
-    tokio::select! {
-        loss = guard.lost() => eprintln!("the report was stopped: {loss:?}"),
-        () = write_report(guard.token()) => {}
-    }
-    guard.release().await?;
+    let lock = client.lock("report").max_hold(Duration::from_secs(3600));
+    lock.run(|lock| write_report(lock.token())).await?;
     Ok(())
 }
 
 async fn several_locks(client: &Client) -> Result<()> {
     let locks = client.lock_all(["account/1", "account/2"]).and_shared("schema").acquire().await?;
     let transfer = Txn::new().then(Op::put("balance/1", "90")).then(Op::put("balance/2", "110"));
-    assert!(client.kv().txn(transfer.when_holds_all(&locks)).await?.succeeded);
+    locks.kv().txn(transfer).await?; // It fails unless all three are still held.
     println!("the token of account/2 is {:?}", locks.token_of("account/2"));
     locks.release().await?;
     Ok(())
 }
 
-async fn hand_over(client: &Client, yield_after: Duration, schedule: impl AsyncFn(u64)) -> Result<()> {
-    let latch = client.latch("scheduler").priority(10).start();
-    loop {
-        let token = latch.wait_for_leadership().await?;
-        tokio::select! {
-            // `successor` also returns, with an error, if the leadership is lost.
-            _ = latch.successor(yield_after) => {}
-            () = schedule(token) => return latch.close().await,
-        }
-        latch.step_down().await?;
-    }
+async fn hand_over<W>(client: &Client, yield_after: Duration, schedule: impl Fn(Term) -> W) -> Result<(), WorkError>
+where
+    W: Future<Output = Result<(), WorkError>>,
+{
+    let candidate = client.election("scheduler").candidate().priority(10);
+    candidate.yield_after(yield_after).while_leading(schedule).await?;
+    Ok(())
 }
 
 async fn find_owner(client: &Client) -> Result<()> {
@@ -69,9 +63,9 @@ async fn the_rust_examples_run() {
     find_owner(&client).await.unwrap();
 
     let (terms, mut begun) = mpsc::unbounded_channel();
-    let schedule = async |token| {
-        terms.send(token).unwrap();
-        std::future::pending().await
+    let schedule = |term: Term| {
+        terms.send(term.token()).unwrap();
+        async move { Err(term.stopping().await.into()) }
     };
     let rival = async {
         begun.recv().await.unwrap();

@@ -12,7 +12,7 @@ import ringfence.v1.KvOuterClass.TxnRequest;
 
 /**
  * One call of {@link Once#run}. All clients record a run in the same key, its mark, as
- * docs/client.md describes. The mark is written before the job and never grows, so a full cluster
+ * docs/clients.md describes. The mark is written before the job and never grows, so a full cluster
  * refuses a run before it begins.
  */
 final class OnceRun {
