@@ -19,6 +19,7 @@ use rustls::{
 
 use crate::reasons::Refused;
 
+#[allow(deprecated, reason = "rustls deprecates ring, but released programs rely on it")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

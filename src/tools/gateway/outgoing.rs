@@ -137,6 +137,7 @@ fn connector(is_for_tls: bool) -> Connector {
     MapResponse::new(connector, Socket::wrap)
 }
 
+#[allow(deprecated, reason = "rustls deprecates ring, but released programs rely on it")]
 fn tls_client() -> Result<TlsClient, HttpError> {
     let roots =
         HttpsConnectorBuilder::new().with_provider_and_native_roots(rustls::crypto::ring::default_provider()).map_err(
