@@ -22,6 +22,8 @@ const LEVEL_2: &str = "72fe5b4";
 const LEVEL_3: &str = "c3e6907";
 const LEVEL_4: &str = "3c850d2";
 const LEVEL_5: &str = "083166d";
+const VERSION_0_4: &str = "fc67b27";
+const VERSION_0_5: &str = "652fe21";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -167,4 +169,18 @@ async fn a_directory_and_a_backup_of_level_4() {
 #[tokio::test]
 async fn a_directory_and_a_backup_of_level_5() {
     keeps_keys_and_owners(LEVEL_5, 138, [("early", 6), ("held", 137), ("chief", 139)]).await;
+}
+
+#[tokio::test]
+async fn directories_and_backups_with_the_claims_of_lock_hold() {
+    keeps_keys_and_owners(VERSION_0_4, 131, [("early", 3), ("held", 130), ("chief", 132)]).await;
+    keeps_keys_and_owners(VERSION_0_5, 133, [("forced", 4), ("held", 132), ("chief", 134)]).await;
+}
+
+#[tokio::test]
+async fn a_lock_history() {
+    let cluster = started_on_directory(VERSION_0_5).await;
+    let history = Cli::of(&cluster).object(&["lock", "history", "lost"]).await;
+    let hold = &history["holds"][0];
+    assert!(hold["token"] == 3 && hold["ended"] == "expired" && hold.to_string().contains("billing 3"), "{history}");
 }
