@@ -117,7 +117,7 @@ impl Lease {
 
     /// How long none of the holder's pulses has answered. A runtime that has shut down doesn't
     /// hang, so it doesn't count.
-    pub(super) fn holder_silence(&self) -> Duration {
+    pub(crate) fn holder_silence(&self) -> Duration {
         self.pulses.lock().iter().filter_map(|pulse| Some(pulse.upgrade()?.silence())).min().unwrap_or_default()
     }
 

@@ -17,6 +17,9 @@ pub enum CampaignState {
         /// The term's fencing token.
         token: Token,
     },
+    /// The term is over, but its work has been stuck in a blocking call for over a TTL. The
+    /// candidate can't campaign until that call returns.
+    Hung,
     /// The candidate will never lead again.
     Ended {
         /// Says why, for people.
@@ -39,10 +42,13 @@ struct Shared {
 impl CampaignStatus {
     /// The present state.
     pub fn state(&self) -> CampaignState {
-        match (self.0.end.get(), self.term()) {
+        let term = self.0.term.lock().clone();
+        let hangs = |term: &Term| term.session().lease().holder_silence() > term.session().ttl();
+        match (self.0.end.get(), term) {
             (Some(cause), _) => CampaignState::Ended { cause: cause.clone() },
-            (None, Some(term)) => CampaignState::Leading { token: term.token() },
-            (None, None) => CampaignState::Waiting,
+            (None, Some(term)) if term.is_valid() => CampaignState::Leading { token: term.token() },
+            (None, Some(term)) if hangs(&term) => CampaignState::Hung,
+            (None, _) => CampaignState::Waiting,
         }
     }
 

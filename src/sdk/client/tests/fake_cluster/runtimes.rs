@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ringfence_client::{Error, Loss, WatchOptions};
+use ringfence_client::{CampaignState, Error, Loss, WatchOptions};
 use ringfence_client_fake::{builder, cluster, connected};
 use tokio::runtime::{Builder, Runtime};
 
@@ -82,6 +82,20 @@ async fn hung_work_loses_its_lock_beside_idle_workers() {
         Ok(())
     });
     assert!(matches!(hung.await, Err(Error::NotHeld { .. })));
+}
+
+#[tokio::test]
+async fn a_hung_leader_does_not_pass_for_a_standby() {
+    let (_fake, nodes) = cluster();
+    let client = builder(&nodes).max_blocking(Duration::from_millis(1)).build().unwrap();
+    let (report, mut reported) = tokio::sync::mpsc::unbounded_channel();
+    let candidate = client.election("e").candidate().ttl(TTL / 2).until(async move { reported.recv().await });
+    let status = candidate.status();
+    let campaign = candidate.while_leading(|_| async {
+        block_until(|| status.state() == CampaignState::Hung);
+        Ok(report.send(())?)
+    });
+    within(campaign).await.unwrap();
 }
 
 #[test]
