@@ -17,6 +17,8 @@ impl Apart {
     /// The new thread panics if the runtime or the client can't be built.
     pub fn start<T>(builder: ClientBuilder, start: impl AsyncFnOnce(Client) -> T + Send + 'static) -> Self {
         let (alive, killed) = oneshot::channel();
+        // The thread for leases would outlive the runtime, and close the dead client's sessions.
+        let builder = builder.without_lease_thread();
         let thread = thread::spawn(move || {
             let live = async {
                 let _kept = start(builder.build().expect("a client")).await;
