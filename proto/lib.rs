@@ -41,3 +41,8 @@ pub const ERROR_DOMAIN: &str = "ringfence.v1";
 /// A call with this metadata key, and the value `true`, doesn't wait on a member that is cut off.
 /// Its caller retries at another member.
 pub const IMPATIENT: &str = "ringfence-impatient";
+
+/// A holder that has lost its lock by its own judgement adds this metadata key to its
+/// `Session.Close` or `Lock.Release`, so that the history shows a loss. The value is the cause, in
+/// a short word: `unrenewed` says that the lease ran out before a renewal was confirmed.
+pub const GAVE_UP: &str = "ringfence-gave-up";
