@@ -94,7 +94,7 @@ async fn the_shell_examples_run() {
         fs::set_permissions(place.path().join(job), fs::Permissions::from_mode(0o755)).unwrap();
     }
     let examples = examples("sh");
-    assert_eq!(examples.len(), 8);
+    assert_eq!(examples.len(), 10);
     // The README doesn't ask for curl.
     let has_curl = Command::new("curl").arg("--version").output().await.is_ok();
     if !has_curl {
