@@ -8,6 +8,8 @@
 | `last_release` | Compares with the last release |
 | `turns` | Alternates between the sides of a comparison |
 | `measuring` | Runs one workload, and observes the servers |
+| `spread` | Sums up rounds, and tells a win from a tie |
+| `partition` | Cuts a peer's leader off |
 | `systems` | Starts and stops the servers |
 | `targets`, `table`, `page`, `publish` | Judge and show the results |
 """

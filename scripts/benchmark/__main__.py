@@ -71,6 +71,7 @@ def arguments():
     parser.add_argument("--resume", action="store_true")
     parser.add_argument("--parts")
     parser.add_argument("--note")
+    parser.add_argument("--built-by")
     given = parser.parse_args(sys.argv[3:])
     if given.java_client and (given.same_client or given.curves or given.workloads):
         parser.error("--java-client can't be combined with --same-client, --curves or --workloads")
@@ -82,7 +83,6 @@ def arguments():
         parser.error("tls-own needs --setting machine, because Ringfence's client would reach the leader without delay")
     if given.last_release and not given.files:
         choose_last_release(parser, given)
-    given.own_rounds = given.rounds or 1
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
     chooses = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves

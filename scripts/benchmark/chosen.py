@@ -27,7 +27,7 @@ def with_own_clients(given: Namespace, save: Save) -> None:
 
 
 def with_etcds_client(given: Namespace, save: Save) -> None:
-    save({"same_client": same_client.measure(given, given.cases, given.seconds)})
+    save(same_client.measure(given, given.cases, given.seconds))
 
 
 def with_java_client(given: Namespace, save: Save) -> None:

@@ -1,13 +1,13 @@
-"""The tables of the document. Systems stand side by side, and the best figure of a row is bold."""
+"""The tables of the document. Systems stand side by side."""
 
 from collections.abc import Iterator
 from itertools import product
-from statistics import median
 
+from . import spread
 from .charts import number
 from .client_targets import multiple
 from .curves import STEADY, STEADY_RATE
-from .pictures import FIGURES, OPS, P99, label
+from .pictures import FIGURES, OPS, P99
 from .rounds import CLIENTS
 from .systems import TITLES
 
@@ -23,85 +23,46 @@ DOES = {
     "watch": "see each change of all keys",
     "renew": "renew a session",
 }
-BETTER = {
-    "ops_per_s": "more operations a second", "p50_ms": "the lower median", "p99_ms": "the lower p99", "max_ms": "the lower maximum",
-    "cpu_us_per_op": "less CPU time", "disk_bytes_per_op": "fewer bytes written", "resident_mib": "less memory",
-}  # fmt: skip
-# What stands behind a workload's name, if it isn't the clients' usual way.
-WAYS = {"": f"{CLIENTS} clients, a connection each", "1 connection": f"{CLIENTS} clients on one connection", "1 client": "One client"}
-# The figures of a cell, each with whether more is better.
-OWN_CLIENTS = [("ops_per_s", True), ("p99_ms", False), ("cpu_us_per_op", False)]
-SAME_CLIENT = [("ops_per_s", True), ("cpu_us_per_op", False)]
+UNITS = {
+    spread.RATE: "operations a second",
+    spread.P50: "p50, ms",
+    spread.P99: "p99, ms",
+    spread.CPU: "CPU µs per operation",
+    spread.MEMORY: "memory, MiB",
+}
 
 
 def summary(results: dict) -> tuple[list[str], list[list[str]]]:
     """Returns the head and rows of the table of Ringfence's figures divided by each peer's."""
     head, columns = ["Workload"], []
-    for part in ("same_client", "java_client"):
-        run = results[part]
-        for peer, version in run.get("versions", {}).items():
-            if peer != "ringfence" and (measured := run["workloads"]):
-                head.append(f"{TITLES[peer]} {version}")
-                columns.append([ratio(measured.get(name, {}), peer) for name in DOES])
+    for part, peer in [("same_client", "etcd"), ("several_workers", "etcd"), ("java_client", "zookeeper")]:
+        if run := results[part]:
+            workers = f", Ringfence with {run['workers']} workers" if "workers" in run else ""
+            head.append(f"{TITLES[peer]} {run['versions'][peer]}{workers}")
+            columns.append([ratio(run["workloads"].get(name, {}), peer) for name in DOES])
     labels = [f"`{name}`: {does}" for name, does in DOES.items()]
     rows = [list(row) for row in zip(labels, *columns, strict=True)]
     return head, [row for row in rows if set(row[1:]) - {"–"}]
 
 
 def ratio(systems: dict, peer: str) -> str:
-    rate, cpu = (multiple(systems, peer, figure) for figure in ["ops_per_s", "cpu_us_per_op"])
-    if rate is None:
-        return "–"
-    return f"{rate:.{1 if rate >= 1 else 2}f}×" + (f" / {cpu:.2f}×" if cpu else "")
+    texts = []
+    for key in (spread.RATE, spread.CPU):
+        if (found := multiple(systems, peer, key)) is not None:
+            is_tie = spread.ties(systems["ringfence"], systems[peer], key)
+            texts.append("tie" if is_tie else f"{found:.{1 if found >= 1 else 2}f}×")
+    return " / ".join(texts) or "–"
 
 
-def workloads(results: dict) -> Iterator[list[str]]:
-    """Yields a row for each workload whose clients have a connection each, grouped by clients."""
-    systems, ways = list(results["versions"]), {way: [] for way in WAYS}
-    order = list(DOES)
-    for case, measured in sorted(results["workloads"].items(), key=lambda one: order.index(one[0].split(",")[0])):
-        name, *rest = case.split(", ")
-        if "1 connection" in rest:
-            continue
-        writers = next((one for one in rest if one.endswith("writers")), "1 writer" if name == "watch" else "")
-        way = ", ".join(one for one in rest if not one.endswith("writers"))
-        ways.setdefault(way, []).append((f"`{name}`{writers and ', '}{writers}", measured))
-    for way, rows in ways.items():
-        if rows:
-            yield [f"**{WAYS.get(way, f'{CLIENTS} clients, {way} together')}**", *[""] * len(systems)]
-        for what, measured in rows:
-            yield [what, *cells([measured.get(system, {}) for system in systems], OWN_CLIENTS)]
-
-
-def cells(systems: list[dict], figures: list[tuple[str, bool]]) -> list[str]:
-    """Returns one cell for each system, with its figures separated by slashes."""
-    texts = [best([system.get(key) for system in systems], more) for key, more in figures]
-    return ["–" if set(own) == {"–"} else " / ".join(own) for own in zip(*texts, strict=True)]
-
-
-def best(values: list[float | None], more: bool) -> list[str]:
-    """Each as text, the best of several in bold."""
-    there = [value for value in values if value is not None]
-    top = (max if more else min)(there, default=None)
-    bold = len(there) > 1 and len(set(there)) > 1
-    return ["–" if value is None else f"**{number(value)}**" if bold and value == top else number(value) for value in values]
-
-
-WAITS = ["write_ms", "grant_ms", "event_ms"]
-WAIT_HEAD = ["", "a write", "a lock granted", "a change seen", "times"]
-
-
-def span(times: list[dict], key: str) -> str:
-    """Returns the median and the largest value of one figure."""
-    values = [time[key] for time in times]
-    return f"{number(median(values))} / {number(max(values))}"
-
-
-def waits(results: dict) -> Iterator[list[str]]:
-    """How long clients went without, each time that the leader was lost: the median, and the longest."""
-    for one, times in results["failover"].items():
-        spans = [span(times, key) for key in WAITS]
-        yield [label(one), *spans, str(len(times))]
+def side_by_side(cases: dict, keys: list[str]) -> tuple[list[str], list[list[str]]]:
+    """Returns the head and rows of a table with a row for each case and known figure."""
+    systems = [name for name in TITLES if any(name in measured for measured in cases.values())]
+    rows = []
+    for title, measured in cases.items():
+        each = {key: spread.cells([measured.get(name, {}) for name in systems], key) for key in keys}
+        known = [key for key in keys if set(each[key]) != {spread.ABSENT}]
+        rows += [[title if key == known[0] else "", UNITS[key], *each[key]] for key in known]
+    return ["Workload", "Figure", *(TITLES[name] for name in systems)], rows
 
 
 def growth(curves: dict) -> tuple[list[str], list[list[str]]]:
@@ -117,8 +78,7 @@ def growth(curves: dict) -> tuple[list[str], list[list[str]]]:
         for workload, (_, words, key) in product(curve["workloads"], figures):
             points = [curve["systems"].get(system) for system in systems]
             first, last = (
-                best([one[end][workload].get(key) if one else None for one in points], key == "ops_per_s")
-                for end in (0, -1)
+                [spread.cells([one[end][workload] if one else {}], key)[0] for one in points] for end in (0, -1)
             )
             ends = ["–" if low == high == "–" else f"{low} → {high}" for low, high in zip(first, last, strict=True)]
             rows.append([grows, f"`{workload}`: {words}", *ends])
@@ -141,17 +101,3 @@ def others(results: dict) -> Iterator[list[str]]:
         yield [f"{storm['done']} sessions expire together: p99 of other clients", f"{number(worst)} ms"]
     for keys, found in results["snapshots"].items():
         yield [f"{found['times']} snapshots of {keys} keys are written: extra delay of the slowest write", f"{number(found['longer_ms'])} ms"]
-
-
-def better(results: dict) -> Iterator[str]:
-    """Yields a line for each peer: in how many workloads it beats Ringfence, by figure."""
-    for peer in list(results["versions"])[1:]:
-        pairs = [(of["ringfence"], of[peer]) for of in results["workloads"].values() if {"ringfence", peer} <= set(of)]
-        wins = []
-        for figure, phrase in BETTER.items():
-            both = [(ours[figure], theirs[figure]) for ours, theirs in pairs if figure in ours and figure in theirs]
-            count = sum(ours < theirs if figure == "ops_per_s" else theirs < ours for ours, theirs in both)
-            if count:
-                wins.append(f"{phrase} in {count}")
-        if wins:
-            yield f"Of {len(pairs)} workloads, **{TITLES[peer]}** has {', '.join(wins)}."

@@ -98,7 +98,7 @@ def steady(programs, versus, minutes):
 
     def look(at_s, servers):
         if at_s % every == 0 or at_s == seconds:
-            looks.append({"at_s": at_s, "resident_mib": servers[2] / 2**20, "disk_mib": kept(system.home) / 2**20})
+            looks.append({"at_s": at_s, "resident_mib": servers[1] / 2**20, "disk_mib": kept(system.home) / 2**20})
 
     try:
         system.start(NODES)

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from .charts import Chart, legend, number, scale, steps
-from .comparison import SAME_CLIENT, better, cells
+from .comparison import side_by_side
 from .distance import CLIENTS, KEYS, ROWS, floor_ms
+from .spread import P50, P99, RATE, is_known
 from .systems import TITLES
 from .systems.setting import SETTINGS
 
-TITLE = "One machine, zones and regions"
-LATENCY = [("p50_ms", False), ("p99_ms", False)]
+TITLE = "Latency, distance and large values"
 # The plot's columns, and the height of one system's line.
 LEFT, RIGHT, WIDTH, LINE = 200, 640, 790, 16
 
@@ -56,8 +56,11 @@ def method(settings: Settings) -> list[str]:
         "The **floor** counts only round trips (R) and syncs (S): R + S for a put, twice that "
         "for a lock and its release, and R for a fresh read. A follower that waits for the "
         "leader's commit needs one more R for each write.",
-        "With TLS and logins, all ports use TLS, and the clients' role covers only their keys.",
     ]
+    if any(ROWS[key].secure for setting in settings.values() for key in setting["rows"]):
+        points.append(
+            "With TLS and logins, all ports use TLS, and the clients' role covers only their keys."
+        )
     if warmups:
         points.append(
             "ZooKeeper has its own Rust client, and isn't measured with TLS. Its fresh read asks "
@@ -68,45 +71,28 @@ def method(settings: Settings) -> list[str]:
 
 def tables(settings: Settings) -> Iterator[tuple[str, list[str], list[list[str]]]]:
     """Yields each table's introduction, head and rows."""
-    systems = systems_of(settings)
-    head = ["Setting", "Workload", *(TITLES[name] for name in systems)]
-    latencies: list[list[str]] = []
-    loops: list[list[str]] = []
+    latencies, loops = {}, {}
     for title, setting in in_order(settings).items():
         for key, measured in setting["rows"].items():
-            row, figures = ROWS[key], [measured.get(name, {}) for name in systems]
+            row = ROWS[key]
             if row.rate:
-                what, floor = f"{row.title}, {row.rate}/s", number(round(floor_ms(setting, row), 2))
-                latencies.append([title, what, *cells(figures, LATENCY), floor])
+                floor = number(round(floor_ms(setting, row), 2))
+                latencies[f"{title}: {row.title}, {row.rate}/s, floor {floor} ms"] = measured
             else:
-                loops.append([title, row.title, *cells(figures, SAME_CLIENT)])
+                loops[f"{title}: {row.title}"] = measured
     if latencies:
         introduction = (
             "Callers arrive independently (a Poisson process), and latency counts from the planned "
-            f"arrival. p50 / p99 in ms, {timing(settings, 'latency')}:"
+            f"arrival; {timing(settings, 'latency')}:"
         )
-        yield introduction, [*head, "Floor"], latencies
+        yield introduction, *side_by_side(latencies, [P50, P99])
     if loops:
-        introduction = "Clients in tight loops. Operations a second / CPU µs per operation"
-        yield f"{introduction}, {timing(settings, 'loops')}:", head, loops
-
-
-def wins(settings: Settings) -> str:
-    """Says how often each peer is better. A fixed rate is the same for all, so it doesn't count."""
-    workloads = {
-        f"{name} {key}": {
-            system: of | {"ops_per_s": ROWS[key].rate} if ROWS[key].rate else of
-            for system, of in measured.items()
-        }
-        for name, setting in settings.items()
-        for key, measured in setting["rows"].items()
-    }
-    return " ".join(better({"versions": systems_of(settings), "workloads": workloads}))
+        yield f"Clients in tight loops; {timing(settings, 'loops')}:", *side_by_side(loops, [RATE])
 
 
 def plot(settings: Settings) -> Chart | None:
     """Returns the plot of all latencies, if there are any."""
-    note = "Each line runs from p50 to p99. The upright bar is the floor of round trips and syncs."
+    note = "A mark is a p50. Its line, if any, ends at the p99. The upright bar is the floor."
     chart = Chart("latency", "Latency of independent callers, in ms", note, WIDTH, 0)
     chart.heading(chart.title)
     chart.text(16, 44, note, colour="muted")
@@ -117,12 +103,16 @@ def plot(settings: Settings) -> Chart | None:
     return chart if chart.height > top else None
 
 
+def percentiles(figures: dict[str, Any]) -> list[float]:
+    return [figures[key] for key in (P50, P99) if is_known(figures, key)]
+
+
 def add_panel(chart: Chart, title: str, setting: dict[str, Any]) -> None:
     """Draws one setting below the others, on a scale of its own."""
     rows = {ROWS[key]: systems for key, systems in setting["rows"].items() if ROWS[key].rate}
     if not rows:
         return
-    ends = [of.get("p99_ms", 0) for systems in rows.values() for of in systems.values()]
+    ends = [max(percentiles(of), default=0) for systems in rows.values() for of in systems.values()]
     ticks = steps(max(ends + [floor_ms(setting, row) for row in rows]))
     across = scale(0, ticks[-1], LEFT, RIGHT, False)
     y = chart.height + 34
@@ -138,11 +128,11 @@ def add_panel(chart: Chart, title: str, setting: dict[str, Any]) -> None:
         chart.line(floor, y, floor, y + height, colour="ink", width=2)
         for line, (name, of) in enumerate(systems.items()):
             middle, words = y + LINE * (line + 0.5), "no result"
-            if "failed" not in of:
-                p50, p99 = of["p50_ms"], of["p99_ms"]
-                words = f"{number(p50)} / {number(p99)}"
-                chart.line(across(p50), middle, across(p99), middle, colour=name, width=2.5)
-                chart.mark(across(p50), middle, name, f"{TITLES[name]}: {words}")
+            if times := percentiles(of):
+                words = " / ".join(map(number, times))
+                begin, end = across(times[0]), across(times[-1])
+                chart.line(begin, middle, end, middle, colour=name, width=2.5)
+                chart.mark(begin, middle, name, f"{TITLES[name]}: {words}")
             chart.text(RIGHT + 20, middle + 4, words, colour=name)
         y += height + LINE
     chart.height = bottom + 28

@@ -1,4 +1,4 @@
-"""`scripts/bench --publish`: measures everything on the published page, in one run of half an hour.
+"""`scripts/bench --publish`: measures everything on the published page, in about 25 minutes.
 
 The run saves its results after each part. A part that fails is listed on the page, and `--resume`
 measures it again.
@@ -19,7 +19,6 @@ from dataclasses import replace
 from functools import partial
 
 from . import curves, distance, java_client, parts, results, same_client, storm, turns
-from .failover import BRIEF_LOOK_S
 from .parts import Results, Save, Skipped
 from .rounds import Case, medians
 from .systems import SYSTEMS
@@ -27,23 +26,22 @@ from .systems.common import HOME
 from .systems.system import System
 from .warm import SharedZooKeeper
 
-# The same-client comparisons have the targets, so only they get several rounds.
-ROUND_S, WARMUP_S = 2, 0.5
+ROUND_S, WARMUP_S = 5, 0.5
+# At 180 puts a second, such a round has enough samples for a p99.
+LATENCY_ROUND_S = 7
 SAME_CLIENT = ["put", "get", "lock", "handoff", "watch"]
-OWN_CLIENTS = [*SAME_CLIENT, "stale-get", "semaphore", "renew", "put:1"]
-# A round of tight loops in a setting.
-LOOPS_S = 3
+OWN_CLIENTS = ["put", "renew"]
+SETTING_ROWS = {"machine": ["put", "large"], "zones": ["put"], "regions": ["put"]}
 ZOOKEEPER_WARMUP_S = 40
 GROWTH_S, GROWTH_WARMUP_S = 2, 1
 # Every session is renewed twice in this time.
 HOLD_S = 7
 # etcd needs minutes to fill the last size of these curves.
 SHORTENED = ("keys", "sessions")
-# The README quotes Ringfence's kills. The other rows are there to compare.
-KILLS, OTHER_FAILOVERS = 30, 5
+FAILOVERS = 5
 # Uncounted points with the usual load, which warm up ZooKeeper's JVMs before a curve.
 ZOOKEEPER_WARMUP_SIZES = {"clients": [64] * 3, "values": [256] * 3}
-# The longest part takes four minutes. One that hangs is stopped, so that the others still run.
+# The longest part takes five minutes. One that hangs is stopped, so that the others still run.
 PART_S_MAX = 8 * 60
 
 
@@ -52,18 +50,15 @@ def all_systems(given: Namespace) -> list[System]:
 
 
 def in_setting(name: str, given: Namespace) -> Results:
-    latency, loops = ((given.rounds, given.seconds or usual) for usual in (ROUND_S, LOOPS_S))
-    rows, shared = distance.usual_rows(name), None
-    if name == "machine":
-        # `same-client` measures these.
-        rows.remove("puts")
-        shared = given.zookeeper
+    latency, loops = ((given.rounds, given.seconds or one) for one in (LATENCY_ROUND_S, ROUND_S))
+    rows = SETTING_ROWS[name]
+    shared = given.zookeeper if name == "machine" else None
     return {"distance": {name: distance.measure(given, name, rows, (latency, loops), shared)}}
 
 
 def with_etcds_client(given: Namespace) -> Results:
     cases = [Case.of(text, given.clients) for text in SAME_CLIENT]
-    return {"same_client": same_client.measure(given, cases, given.seconds or ROUND_S, WARMUP_S)}
+    return same_client.measure(given, cases, given.seconds or ROUND_S, WARMUP_S)
 
 
 def with_java_client(given: Namespace) -> Results:
@@ -79,7 +74,7 @@ def with_own_clients(given: Namespace) -> Results:
     cases = [Case.of(text, given.clients) for text in OWN_CLIENTS]
     seconds = given.seconds or ROUND_S
     with turns.running(systems):
-        found = turns.take(turns.of(systems, cases, seconds, WARMUP_S), given.own_rounds)
+        found = turns.take(turns.of(systems, cases, seconds, WARMUP_S), given.rounds)
     return {"workloads": medians(found)}
 
 
@@ -108,8 +103,7 @@ def output_of(command: list[str], given: Namespace) -> tuple[str, int]:
 def failover(system: str, flags: list[str], given: Namespace) -> Results:
     if "--partition" in flags and os.geteuid() != 0:
         raise Skipped("cutting off a leader needs root")
-    usual = KILLS if system == "ringfence" and not flags else OTHER_FAILOVERS
-    times = str(1 if given.quick else usual)
+    times = str(1 if given.quick else FAILOVERS)
     command = ["scripts/failover", times]
     if system != "ringfence":
         command = [sys.executable, "-m", "benchmark.failover", str(given.versus)]
@@ -144,31 +138,43 @@ def growth(name: str, given: Namespace) -> Results:
     return {"curves": {name: {**about, "systems": systems}}}
 
 
-PARTS: dict[str, Callable[[Namespace], Results]] = {
-    **{f"setting-{name}": partial(in_setting, name) for name in ("regions", "zones")},
+# The most important parts come first.
+USUAL: dict[str, Callable[[Namespace], Results]] = {
     "same-client": with_etcds_client,
+    "failover-ringfence": partial(failover, "ringfence", []),
+    "failover-etcd": partial(failover, "etcd", []),
+    "failover-tight-etcd": partial(failover, "etcd", ["--tight"]),
+    "failover-partition": partial(failover, "ringfence", ["--partition"]),
+    "failover-cut-etcd": partial(failover, "etcd", ["--partition"]),
+    "failover-cut-tight-etcd": partial(failover, "etcd", ["--partition", "--tight"]),
+    "failover-cut-tight-ringfence": partial(failover, "ringfence", ["--partition", "--tight"]),
     "java-client": with_java_client,
     "own-clients": with_own_clients,
-    "setting-machine": partial(in_setting, "machine"),
-    **{f"failover-{name}": partial(failover, name, []) for name in SYSTEMS},
-    **{
-        f"failover-{how}": partial(failover, "ringfence", [f"--{how}"])
-        for how in ("partition", "stop")
-    },
-    **{f"failover-tight-{name}": partial(failover, name, ["--tight"]) for name in SYSTEMS},
-    **{f"storm-{name}": partial(at_scale, name) for name in storm.RUNS},
+    **{f"setting-{name}": partial(in_setting, name) for name in ("machine", "regions")},
+    "failover-zookeeper": partial(failover, "zookeeper", []),
+    "failover-cut-zookeeper": partial(failover, "zookeeper", ["--partition"]),
+    "storm-ringfence": partial(at_scale, "ringfence"),
+}
+# Only `--parts` runs the others.
+PARTS: dict[str, Callable[[Namespace], Results]] = {
+    **USUAL,
+    "setting-zones": partial(in_setting, "zones"),
+    "failover-stop": partial(failover, "ringfence", ["--stop"]),
+    "failover-tight-ringfence": partial(failover, "ringfence", ["--tight"]),
+    "failover-tight-zookeeper": partial(failover, "zookeeper", ["--tight"]),
+    "failover-cut-tight-zookeeper": partial(failover, "zookeeper", ["--partition", "--tight"]),
+    # On two cores, etcd's leases expire during the set-up.
+    "storm-etcd": partial(at_scale, "etcd"),
+    "storm-large": partial(at_scale, "large"),
     **{f"growth-{name}": partial(growth, name) for name in curves.CURVES if name != "work"},
 }
-# Only `--parts` runs these.
-EXTRA = [
-    *(f"failover-tight-{name}" for name in ("ringfence", "zookeeper")),
-    *(f"growth-{name}" for name in ("clients", "values", "nodes")),
-]
 SHARE_ZOOKEEPER = ("java-client", "own-clients", "setting-machine")
 
 
 def measure(given: Namespace) -> bool:
     """Measures the parts into the file `given.json`. Returns whether all of them succeeded."""
+    # The page states one number of workers, and `scripts/torture` would choose another.
+    os.environ["RINGFENCE_THREADS"] = str(parts.threads())
     warmup_s = distance.ZOOKEEPER_QUICK_WARMUP_S if given.quick else ZOOKEEPER_WARMUP_S
     given.zookeeper = SharedZooKeeper(given.versus, warmup_s)
     found = resumed(given) if given.resume else begun(given)
@@ -188,7 +194,7 @@ def part(name: str, given: Namespace, save: Save) -> None:
     """Measures a part within its time limit. The page needs every case of it."""
     if name not in SHARE_ZOOKEEPER:
         given.zookeeper.end()
-    signal.alarm(PART_S_MAX * max(1, (given.seconds or ROUND_S) * given.rounds // 6))
+    signal.alarm(max(PART_S_MAX, PART_S_MAX * (given.seconds or ROUND_S) * given.rounds // 15))
     try:
         measured = PARTS[name](given)
     except Exception:
@@ -213,10 +219,9 @@ def begun(given: Namespace) -> Results:
             ).hexdigest(),
             "growth_s": given.seconds or GROWTH_S,
             "hold_s": HOLD_S,
-            "failover_s": BRIEF_LOOK_S,
             "zookeeper_warmup_s": given.zookeeper.warmup_s,
             "quick": given.quick,
-            "missing": {name: "not measured" for name in PARTS if name not in EXTRA},
+            "missing": dict.fromkeys(USUAL, "not measured"),
             "took_s": {},
         },
     }
@@ -233,9 +238,9 @@ def resumed(given: Namespace) -> Results:
         return {**machine, **run, **of["versions"], **of["settings"]}
 
     saved: Results = results.read(given.json) if given.json.exists() else {}
-    if not saved.get("run", {}).get("failover_s"):
+    if not saved.get("run", {}).get("server_sha256"):
         raise SystemExit(f"{given.json} holds no run of --publish to resume.")
     before, now = identity(saved), identity(begun(given))
-    if changed := [f"{key} was {before[key]}" for key in before if before[key] != now[key]]:
+    if changed := [f"{key} was {before[key]}" for key in before if before[key] != now.get(key)]:
         raise SystemExit(f"{given.json} is another run: {', '.join(changed)}.")
     return saved

@@ -12,7 +12,6 @@ import threading
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from statistics import median
 from typing import Any
 
 from testbed import Failed
@@ -20,11 +19,12 @@ from testbed.zookeeper import QUIET
 
 from . import turns
 from .measuring import TICKS, machine_time, used
+from .rounds import medians
 from .systems.as_zookeeper import RingfenceAsZooKeeper
 from .systems.jars import class_path
 from .systems.system import System
 from .systems.zookeeper import ZooKeeper
-from .turns import Figures, Rounds
+from .turns import Figures
 from .warm import WarmZooKeeper
 
 WORKLOADS = ["put", "get", "lock", "handoff", "watch"]
@@ -34,6 +34,7 @@ SIZES = {"children": (100, 100_000), "watches": (100, 10_000)}
 # ZooKeeper's rounds that don't count, so that its JVMs can compile the hot code. Ringfence has one.
 WARMUP_ROUNDS = 6
 WARM_WARMUP_ROUNDS = 3
+WARM_WARMUP_ROUND_S = 2
 PREPARED_WITHIN_S = 300
 
 
@@ -64,19 +65,18 @@ class Client:
     def run(self, system: System, workload: str, size: int, _round: int) -> Figures:
         def counters() -> list[float]:
             own = used([self.process.pid])[0]
-            return [*used(system.pids)[:2], own, compiling(system.pids), *machine_time()]
+            return [used(system.pids)[0], own, compiling(system.pids), *machine_time()]
 
         order = (system.endpoints, workload, size, self.clients, self.seconds)
         print(*order, file=self.process.stdin, flush=True)
         self.read()
         before = counters()
         result: Figures = json.loads(self.read())
-        cpu, written, own, jit, whole, stolen = (b - a for a, b in zip(before, counters()))
+        cpu, own, jit, whole, stolen = (b - a for a, b in zip(before, counters()))
         result |= {
             "cpu_us_per_op": cpu * 1e6 / result["ops"],
             "client_cpu_us_per_op": own * 1e6 / result["ops"],
-            "disk_bytes_per_op": written / result["ops"],
-            "resident_mib": used(system.pids)[2] / 2**20,
+            "resident_mib": used(system.pids)[1] / 2**20,
             "jit_share": max(0, jit) / max(cpu, 1 / TICKS),
             "stolen": stolen / max(1, whole),
             # The client ends at its first error.
@@ -95,15 +95,6 @@ def compiling(pids: list[int]) -> float:
                 if "CompilerThre" in name:
                     ticks += sum(map(int, fields.split()[11:13]))
     return ticks / TICKS
-
-
-def medians(measured: Rounds) -> dict[str, dict[str, Figures]]:
-    def middle(rounds: list[Figures]) -> Figures:
-        return {figure: median(one[figure] for one in rounds) for figure in rounds[0]}
-
-    return {
-        case: {side: middle(of) for side, of in sides.items()} for case, sides in measured.items()
-    }
 
 
 def measure(
@@ -125,9 +116,10 @@ def measure(
     )
     systems = [ours, theirs]
     warmups = 1 if rounds == 1 else WARM_WARMUP_ROUNDS if warm else WARMUP_ROUNDS
+    warmup_round_s = min(seconds, WARM_WARMUP_ROUND_S) if warm else seconds
     sized = {} if warm else SIZES
     versions = {system.name: system.version() for system in systems}
-    with turns.running(systems), closing(Client(classes, clients, seconds)) as client:
+    with turns.running(systems), closing(Client(classes, clients, warmup_round_s)) as client:
 
         def turns_of(*sides: System) -> dict[str, dict[str, turns.Turn]]:
             return {
@@ -139,6 +131,7 @@ def measure(
         turns.take(turns_of(theirs), warmups)
         turns.take(turns_of(ours), 1)
         print("The measurement begins.", file=sys.stderr)
+        client.seconds = seconds
         workloads = turns.take(turns_of(ours, theirs), rounds)
         # These come last, since their nodes would count as memory of the workloads above.
         by_size = {
@@ -152,7 +145,7 @@ def measure(
             "clients": clients,
             "rounds": rounds,
             "seconds": seconds,
-            "warmup_s": warmups * len(WORKLOADS) * seconds + (warm.warmup_s if warm else 0),
+            "warmup_s": warmups * len(WORKLOADS) * warmup_round_s + (warm.warmup_s if warm else 0),
         },
         "workloads": medians(workloads),
         "sizes": medians(sizes),

@@ -6,7 +6,8 @@ from typing import Any
 
 from . import words
 from .charts import number
-from .comparison import best
+from .comparison import side_by_side
+from .spread import CPU, P99, RATE, cells
 
 TITLE = "With ZooKeeper's Java client"
 WORKLOADS = {
@@ -21,19 +22,14 @@ SIZES = {
     "watches": "watch, setData, event: one session with {} watches",
 }
 SPEED = {"ops_per_s": "Operations a second", "p99_ms": "p99, ms", "cpu_us_per_op": "CPU µs"}
-FIGURES = {**SPEED, "resident_mib": "MiB", "client_cpu_us_per_op": "Client's CPU µs"}
 
 
 def tables(run: dict[str, Any]) -> Iterator[tuple[str, list[str], list[list[str]]]]:
     """Yields each table's introduction, head and rows."""
-    rows = []
-    for name, systems in run["workloads"].items():
-        both = [systems["ringfence"], systems["zookeeper"]]
-        cells = [best([one[key] for one in both], key == "ops_per_s") for key in FIGURES]
-        rows.append([WORKLOADS[name], *map(" / ".join, cells)])
-    yield method(run), ["Ringfence / ZooKeeper", *FIGURES.values()], rows
+    cases = {WORKLOADS[name]: systems for name, systems in run["workloads"].items()}
+    yield method(run), *side_by_side(cases, [RATE, P99, CPU])
     rows = [
-        [SIZES[name].format(number(int(size))), *(number(figures[key]) for key in SPEED)]
+        [SIZES[name].format(number(int(size))), *(cells([figures], key)[0] for key in SPEED)]
         for name, sizes in run["sizes"].items()
         for size, figures in sizes.items()
     ]
@@ -50,9 +46,7 @@ def method(run: dict[str, Any]) -> str:
     return (
         f"{words.systems(run)}, both called by {settings['clients']} sessions of ZooKeeper's "
         "client and Curator in one JVM, which shares the servers' CPUs (`scripts/bench "
-        f"--java-client`). Figures are medians of {settings['rounds']} rounds of "
-        f"{settings['seconds']} s, and CPU time is per operation. "
-        "ZooKeeper has its start script's heap limit of 1000 MB. "
-        f"It warmed up for {settings['warmup_s']} s, and its JIT compilers then took {jit:.0%} of "
-        f"its CPU time.{machine}"
+        f"--java-client`). {words.timing(settings)} "
+        f"ZooKeeper warmed up for {settings['warmup_s']} s, and its JIT compilers then took "
+        f"{jit:.0%} of its CPU time.{machine}"
     )

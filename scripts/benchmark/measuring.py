@@ -22,18 +22,15 @@ class NoResult(Failed):
 
 
 def used(pids):
-    """Processor seconds, bytes written to disk, and resident bytes, of all servers together."""
-    cpu = written = resident = 0
+    """Processor seconds and resident bytes of all servers together."""
+    cpu = resident = 0
     for pid in pids:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
         cpu += (int(fields[11]) + int(fields[12])) / TICKS
-        for line in Path(f"/proc/{pid}/io").read_text().splitlines():
-            if line.startswith("write_bytes:"):
-                written += int(line.split()[1])
         for line in Path(f"/proc/{pid}/status").read_text().splitlines():
             if line.startswith("VmRSS:"):
                 resident += int(line.split()[1]) * 1024
-    return cpu, written, resident
+    return cpu, resident
 
 
 def proportional(pids):
@@ -128,10 +125,9 @@ def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None
 
 
 def servers(looks, operations, seconds):
-    (cpu, written, _), (cpu_then, written_then, resident) = looks[0], looks[-1]
+    (cpu, _), (cpu_then, resident) = looks[0], looks[-1]
     return {
         "cpu_us_per_op": (cpu_then - cpu) * 1e6 / operations,
         "cpu_cores": (cpu_then - cpu) / seconds,
-        "disk_bytes_per_op": (written_then - written) / operations,
         "resident_mib": resident / 2**20,
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 import traceback
@@ -26,14 +27,22 @@ class Skipped(Exception):
     """This machine can't measure the part."""
 
 
+def threads() -> int:
+    """Returns the servers' setting `threads`, or its default on this machine."""
+    return int(os.environ.get("RINGFENCE_THREADS") or min(len(os.sched_getaffinity(0)), 8))
+
+
 def begun(given: Namespace, systems: Iterable[System], seconds: int) -> Results:
     """Returns the results of a run that has measured nothing yet."""
-    # `scripts/release` leaves its programs in a directory of this name.
-    shipped = given.programs.name == "shipped"
     return {section: {} for section in results.PARTS} | {
         "machine": results.machine(disk_sync_ms()),
         "versions": {system.name: system.version() for system in systems},
-        "settings": {"rounds": given.rounds, "seconds": seconds, "shipped": shipped},
+        "settings": {
+            "rounds": given.rounds,
+            "seconds": seconds,
+            "built_by": given.built_by,
+            "workers": max(1, threads() - 1),
+        },
     }
 
 

@@ -21,7 +21,7 @@ FIGURES = {"keys": [OPS, P99, MEMORY, RESTART], "work": [CORES, MEMORY], "sessio
 def of_workloads(results):
     found = []
     for name, title, note, figure, unit in BARS:
-        groups = {case: {one: m.get(figure) for one, m in systems.items()} for case, systems in results["workloads"].items()}
+        groups = {case: {one: m.get(figure) for one, m in systems.items() if figure in m or "failed" in m} for case, systems in results["workloads"].items()}
         if groups:
             found.append(bars(f"workloads-{name}", title, note, groups, TITLES, unit))
     return found

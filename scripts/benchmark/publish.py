@@ -5,11 +5,11 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from . import comparison, distance_report, java_client_report, plain, results, storm, words
+from . import comparison, distance_report, failover_report, java_client_report, plain, results, storm, words
 from .charts import Chart
 from .curves import HOLD_SECONDS
-from .failover import LOOK_S
 from .pictures import of_curve
+from .spread import CPU, LEGEND, MEMORY, P99, RATE
 
 DOCUMENT = Path("docs/benchmarks.md")
 PICTURES = Path("docs/benchmarks")
@@ -68,45 +68,24 @@ def parts(everything: dict) -> Iterator[str]:
             "sides. After the slash is its servers' CPU time per operation, where less is better."
         )
         yield table(head, rows)
-    if run := everything["same_client"]:
-        rounds = " Figures are medians of {rounds} rounds of {seconds} s.".format(**run["settings"]) if "settings" in run else ""
-        yield (
-            f"Against etcd, that client is the Rust etcd client (`scripts/bench --same-client`).{rounds} "
-            + " ".join(comparison.better(run))
-        )
+        yield "Members and clients compete for the same CPUs and disk. Separate machines will give other figures."
     if incomplete := [*words.missing(everything), *words.errors(everything)]:
         yield "**Missing results and failed operations:**"
         yield "\n".join(f"- {one}" for one in incomplete)
     yield "## Method"
     yield "\n".join(f"- {one}" for one in words.method(everything))
-    yield "The best figures below are **bold**."
+    yield LEGEND
+    yield from throughput(everything)
     if everything["distance"]:
         yield from distance(everything)
-    if everything["java_client"]:
-        yield f"## {java_client_report.TITLE}"
-        wins = " ".join(comparison.better(everything["java_client"]))
-        tables = java_client_report.tables(everything["java_client"])
-        for (introduction, head, rows), after in zip(tables, [wins, ""]):
-            yield from (introduction, table(head, rows), after)
-    if everything["workloads"]:
-        yield "## With their own clients"
-        yield (
-            "Operations a second / p99 in ms / CPU µs per operation. The p99 includes the wait for "
-            f"a contended lock or election. {words.rounds(everything)}"
-        )
-        systems = [words.TITLES[name] for name in everything["versions"]]
-        yield table(["Workload", *systems], comparison.workloads(everything))
-        yield " ".join(comparison.better(everything))
-    if everything["failover"]:
+    if everything["failover"] or everything["storm"]:
         yield "## When the leader is lost"
-        yield (
-            f"Median / longest interruption in ms, observed for {everything['run'].get('failover_s', LOOK_S)} s each time, which caps it. The leader "
-            "is killed unless stated; “partition” cuts it off from members, but not from clients. "
-            "“Tight” means the shortest timeouts that cause no false elections on one machine."
-        )
-        yield table(comparison.WAIT_HEAD, comparison.waits(everything))
-    if everything["storm"]:
-        yield from (storm.INTRODUCTION, table(storm.HEAD, storm.rows(everything["storm"])))
+    if everything["failover"]:
+        yield failover_report.INTRODUCTION
+        yield table(*failover_report.table(everything["failover"]), labels=2)
+        yield "\n".join(f"- {one}" for one in failover_report.METHOD)
+    if rows := list(storm.rows(everything["storm"])):
+        yield from (storm.INTRODUCTION, table(storm.HEAD, rows))
     head, rows = comparison.growth(everything["curves"])
     if rows:
         yield "## Growth"
@@ -125,6 +104,28 @@ def parts(everything: dict) -> Iterator[str]:
     yield from COSTS
 
 
+def throughput(everything: dict) -> Iterator[str]:
+    if run := everything["same_client"]:
+        yield "## With etcd's client"
+        timing = words.timing(run["settings"]) if "settings" in run else ""
+        yield f"The Rust etcd client calls both systems (`scripts/bench --same-client`). {timing}"
+        yield table(*comparison.side_by_side(run["workloads"], [RATE, P99, CPU, MEMORY]), labels=2)
+    if run := everything["several_workers"]:
+        yield (
+            f"A cluster with {run['workers']} workers in each member (`threads = {run['workers'] + 1}`) took part in the "
+            "same rounds. It had the same CPUs, so this doesn't show how a larger machine would do."
+        )
+        yield table(*comparison.side_by_side(run["workloads"], [RATE, CPU]), labels=2)
+    if run := everything["java_client"]:
+        yield f"## {java_client_report.TITLE}"
+        for introduction, head, rows in java_client_report.tables(run):
+            yield from (introduction, table(head, rows, labels=2))
+    if everything["workloads"]:
+        yield "## With their own clients"
+        yield f"The clients differ too, so these rows don't compare the servers alone. {words.rounds(everything)}"
+        yield table(*comparison.side_by_side(everything["workloads"], [RATE]), labels=2)
+
+
 def distance(everything: dict) -> Iterator[str]:
     settings = everything["distance"]
     yield f"## {distance_report.TITLE}"
@@ -132,7 +133,6 @@ def distance(everything: dict) -> Iterator[str]:
         yield picture(chart)
     for introduction, head, rows in distance_report.tables(settings):
         yield from (introduction, table(head, rows, labels=2))
-    yield distance_report.wins(settings)
     yield "\n".join(f"- {one}" for one in distance_report.method(settings))
 
 

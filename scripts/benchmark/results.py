@@ -7,6 +7,7 @@ import platform
 import subprocess
 import time
 from pathlib import Path
+from typing import Any
 
 from . import compact
 
@@ -42,7 +43,7 @@ def commit():
 
 
 # What is measured, of which a later file counts instead of an earlier one.
-PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "distance", "last_release", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
+PARTS = ["workloads", "rounds", "curves", "same_client", "several_workers", "java_client", "distance", "last_release", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
 
 
 def joined(files):
@@ -50,7 +51,7 @@ def joined(files):
     everything = {part: {} for part in PARTS}
     commits = []
     for file in files:
-        one = read(file)
+        one = comparable(read(file))
         commits.append(one.get("machine", {}).get("commit"))
         for part in PARTS:
             everything[part] |= one.get(part, {})
@@ -63,6 +64,23 @@ def joined(files):
     if "machine" in everything:
         everything["machine"]["commit"] = " and ".join(dict.fromkeys(filter(None, commits)))
     return everything
+
+
+def comparable(value: Any, of_jvm: bool = False) -> Any:
+    """Returns a copy without the figures that would mislead.
+
+    A JVM's memory shows the heap that it may use. The bytes written, in older files, count whole
+    dirtied pages of the kernel's cache, not what reached the device.
+    """
+    if isinstance(value, list):
+        return [comparable(one, of_jvm) for one in value]
+    if not isinstance(value, dict):
+        return value
+    return {
+        key: comparable(one, of_jvm or key == "zookeeper")
+        for key, one in value.items()
+        if key != "disk_bytes_per_op" and not (of_jvm and "_mib" in key)
+    }
 
 
 def read(file):

@@ -1,15 +1,14 @@
 """The cases that a round measures, and the medians of several rounds."""
 
-import statistics
 from dataclasses import dataclass
 
+from .spread import of_rounds
 from .systems import WORKLOADS
 
 NODES = 3
 CLIENTS = 64
 # The same work for everybody: so many puts a second, which is what each can do on a small machine. What they remember of it is compared.
 SAME_WORK_RATE = 500
-FIGURES = ["ops_per_s", "p50_ms", "p99_ms", "max_ms", "cpu_us_per_op", "disk_bytes_per_op", "resident_mib", "proportional_mib", "stolen"]
 
 
 @dataclass(frozen=True)
@@ -60,12 +59,4 @@ def told(result: dict) -> str:
 
 def medians(results: dict) -> dict:
     """For each case and system the medians of its rounds that came to a result; `rounds` says how many they were."""
-    return {case: {name: middle(all_of) for name, all_of in systems.items()} for case, systems in results.items()}
-
-
-def middle(results):
-    good = [result for result in results if "failed" not in result]
-    if not good:
-        return {"failed": results[0]["failed"]}
-    figures = {figure: statistics.median(result[figure] for result in good) for figure in FIGURES}
-    return {**figures, "errors": sum(result["errors"] for result in good), "rounds": len(good)}
+    return {case: {name: of_rounds(all_of) for name, all_of in systems.items()} for case, systems in results.items()}

@@ -8,7 +8,7 @@ from .targets import judge
 
 COLUMNS = [
     ("ops/s", "ops_per_s", 10, 0), ("p50 ms", "p50_ms", 9, 2), ("p99 ms", "p99_ms", 9, 2), ("max ms", "max_ms", 9, 1),
-    ("CPU µs/op", "cpu_us_per_op", 11, 0), ("disk B/op", "disk_bytes_per_op", 11, 0), ("MiB", "resident_mib", 7, 0),
+    ("CPU µs/op", "cpu_us_per_op", 11, 0), ("MiB", "resident_mib", 7, 0),
 ]  # fmt: skip
 
 # Width of a workload's name.
@@ -17,7 +17,7 @@ CASE = 42
 
 def ratios(ours, theirs):
     """Of each figure; None where there is nothing to divide by."""
-    return {figure: ours[figure] / theirs[figure] if theirs[figure] else None for _, figure, _, _ in COLUMNS}
+    return {figure: ours[figure] / theirs[figure] if theirs.get(figure) else None for _, figure, _, _ in COLUMNS}
 
 
 def workloads(medians):
@@ -61,7 +61,6 @@ def releases(clients: dict) -> str:
 def row(figures):
     if "failed" in figures:
         return f"  no result: {figures['failed']}"
-    # What was published has only those figures that the document shows.
     cells = [f"{figures[name]:>{width}.{places}f}" if name in figures else f"{'–':>{width}}" for _, name, width, places in COLUMNS]
     return "".join(cells) + f"{figures.get('errors', '–'):>8}"
 

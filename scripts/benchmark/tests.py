@@ -1,5 +1,6 @@
 """Tests the benchmark's delays, verdicts and page. `scripts/test --step bench` runs them."""
 
+import json
 import os
 import random
 import subprocess
@@ -11,7 +12,22 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from . import distance_targets, last_release, page, parts, publish, results, turns
+from testbed import Failed
+
+from . import (
+    comparison,
+    distance_targets,
+    failover_report,
+    last_release,
+    page,
+    parts,
+    publish,
+    results,
+    spread,
+    storm,
+    turns,
+    words,
+)
 from .measuring import NoResult
 from .systems.setting import SETTINGS, Setting, delay_program
 
@@ -19,12 +35,82 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def figures(p50_ms: float, p99_ms: float, ops_per_s: float = 180) -> dict[str, float]:
-    return {"p50_ms": p50_ms, "p99_ms": p99_ms, "ops_per_s": ops_per_s, "errors": 0, "stolen": 0}
+    counts = {"ops": 1000, "errors": 0, "stolen": 0}
+    return {"p50_ms": p50_ms, "p99_ms": p99_ms, "ops_per_s": ops_per_s, **counts}
+
+
+def rates(*rounds: float) -> spread.Figures:
+    return spread.of_rounds([figures(1, 2, rate) for rate in rounds])
+
+
+def shown(key: str, *systems: spread.Figures) -> str:
+    return " | ".join(spread.cells(systems, key)).replace(spread.ABSENT, "-")
 
 
 def in_regions(**rows: dict[str, Any]) -> dict[str, Any]:
     setting = {"round_trip_ms": 30, "sync_ms": 1, "latency": [3, 2], "loops": [1, 3], "rows": rows}
     return {part: {} for part in results.PARTS} | {"distance": {"regions": setting}}
+
+
+class Fairness(unittest.TestCase):
+    def test_a_win_is_bold_and_every_figure_has_its_range(self) -> None:
+        found = shown(spread.RATE, rates(210, 190, 200), rates(90, 100, 140), {})
+        self.assertEqual(found, "**200** (190-210) | 100 (90-140) | -")
+        self.assertEqual(shown(spread.P50, figures(2, 9), figures(1, 9)), "2 | **1**")
+
+    def test_close_medians_tie(self) -> None:
+        ours, theirs, last = (figures(1, 2, rate) for rate in (3532, 3517, 900))
+        self.assertEqual(shown(spread.RATE, ours, theirs, last), "≈ 3532 | ≈ 3517 | 900")
+        self.assertEqual(comparison.ratio({"ringfence": ours, "etcd": theirs}, "etcd"), "tie")
+
+    def test_a_standstill_shows_in_the_summary(self) -> None:
+        found = comparison.ratio({"ringfence": rates(0, 0), "etcd": rates(9, 9)}, "etcd")
+        self.assertEqual(found, "0.00\N{MULTIPLICATION SIGN}")
+
+    def test_overlapping_rounds_tie(self) -> None:
+        found = shown(spread.RATE, rates(130, 200, 210), rates(90, 100, 140))
+        self.assertEqual(found, "≈ 200 (130-210) | ≈ 100 (90-140)")
+
+    def test_a_single_round_proves_nothing_and_a_failed_one_is_listed(self) -> None:
+        lucky = spread.of_rounds([figures(1, 2, 900), {"failed": "planned"}])
+        self.assertEqual(shown(spread.RATE, lucky, rates(90, 110)), "900 | 100 (90-110)")
+        listed = words.errors(in_regions(put={"etcd": lucky}))
+        self.assertEqual(listed, ["etcd, regions, put: 1 failed rounds"])
+
+    def test_a_p99_needs_enough_samples_in_every_round(self) -> None:
+        few = spread.of_rounds([figures(1, 9), figures(1, 9) | {"ops": 999}, figures(1, 9)])
+        uncounted = {spread.P99: 9}
+        self.assertEqual(shown(spread.P99, figures(1, 2), few, uncounted), "2 | - | -")
+
+    def test_bytes_written_and_a_jvms_memory_are_left_out(self) -> None:
+        saved = {"disk_bytes_per_op": 1, "resident_mib": 2, "ops": 3}
+        found = results.comparable({"etcd": saved, "zookeeper": [saved]})
+        self.assertEqual(found, {"etcd": {"resident_mib": 2, "ops": 3}, "zookeeper": [{"ops": 3}]})
+
+    def test_a_loss_in_the_set_up_is_no_loss_in_a_failover(self) -> None:
+        def lost_in(when: str) -> dict[str, Any]:
+            losses = {"locks_lost_by_client": 7, "locks_lost_by_cluster": 0, "watches_wrong": 0}
+            report = {
+                "scale": 0.1,
+                "finished": True,
+                "faults": {"kill 1": {"caught_up_s": 2, "survivors_cpu_s": 3}},
+                "losses": {"etcd": losses},
+                "failures": [f"{when}: etcd: locks_lost_by_client is 7"],
+            }
+            return storm.figures(json.dumps([report]))
+
+        self.assertRaises(Failed, lost_in, "the set-up")
+        run = lost_in("kill 1")
+        wanted = ["etcd", "2000 / 1000 / 100k", "1", "7", "0", "2", "3"]
+        self.assertEqual(list(storm.rows({"etcd": run})), [wanted])
+        older = {key: value for key, value in run.items() if key != "scale"}
+        self.assertEqual(list(storm.rows({"etcd": older})), [])
+
+    def test_kills_and_partitions_have_their_own_columns(self) -> None:
+        waits = {"etcd, partition, tight": 3, "etcd, tight": 2, "etcd, default": 1}
+        head, rows = failover_report.table({name: [{"write_ms": ms}] for name, ms in waits.items()})
+        wanted = [["Killed", "Cut off"], ["1, n = 1", spread.ABSENT], ["2, n = 1", "3, n = 1"]]
+        self.assertEqual([row[2:] for row in [head, *rows]], wanted)
 
 
 class Benchmark(unittest.TestCase):
@@ -78,7 +164,7 @@ class Benchmark(unittest.TestCase):
         measured["run"] = {"missing": {"setting-regions": error, "growth-keys": "failed: grpc"}}
         publish.publish(measured)
         document = publish.DOCUMENT.read_text()
-        self.assertIn("| 66 / 69 | \N{EN DASH} | 31 |", document)
+        self.assertIn("floor 31 ms | p50, ms | 66 | \N{EN DASH} |", document)
         self.assertIn("etcd didn't finish a run of `put`", document)
         self.assertNotIn("grpc", document + publish.FIGURES.read_text())
         plot = ElementTree.parse(publish.PICTURES / "latency.svg").getroot()

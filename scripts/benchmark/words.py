@@ -4,6 +4,7 @@ import statistics
 
 from .curves import STEADY_RATE
 from .rounds import CLIENTS
+from .spread import beats
 from .systems import TITLES
 from .table import COLUMNS, ratios
 from .targets import judge
@@ -33,6 +34,23 @@ def systems(results):
     return ", ".join(f"{TITLES[name]} {version}" for name, version in results.get("versions", {}).items())
 
 
+def timing(settings: dict) -> str:
+    many = "one round" if settings["rounds"] == 1 else f"{settings['rounds']} rounds"
+    return f"Each system ran {many} of {settings['seconds']} s."
+
+
+def server(settings: dict) -> str:
+    """Says how Ringfence's server was built and run. Older files have only `shipped`."""
+    command = settings.get("built_by") or (settings.get("shipped") and "scripts/release --profile-guided")
+    text = f"Ringfence is built by `{command}`." if command else "The run didn't record how Ringfence was built."
+    if workers := settings.get("workers"):
+        text += (
+            f" Unless stated, each of its members has {workers} worker thread{'s' if workers > 1 else ''}."
+            " By default it has one fewer than the CPUs, up to 7. The peers use all CPUs."
+        )
+    return text
+
+
 def rounds(results: dict) -> str:
     """How often it was measured, and what counts."""
     s = results.get("settings", {})
@@ -55,15 +73,13 @@ def rounds(results: dict) -> str:
 
 def method(results: dict) -> list[str]:
     """How it was measured, a few sentences for each point."""
-    guided = results.get("settings", {}).get("shipped")
-    built = " Ringfence is built by `scripts/release --profile-guided`." if guided else ""
-    once = " All figures are from one run." if results["run"] else ""
     points = [
-        f"{systems(results)}.{built}",
-        machine(results) + once,
+        f"{systems(results)}. {server(results.get('settings', {}))}",
+        machine(results),
         results.get("note", ""),
-        "One system is under load at a time, and syncs every write. CPU time, memory and disk "
-        "bytes are totals of its three servers.",
+        "One system is under load at a time, and syncs every write. CPU time and memory are "
+        "totals of its three servers. ZooKeeper's memory isn't compared, because it follows the "
+        "heap that its JVM may use, here the start script's 1000 MB.",
         "The clients share the servers' CPUs, and send one request at a time. Unless stated, they "
         f"are in Rust, there are {CLIENTS} with a connection each, and 1000 keys with 256-byte values.",
         "ZooKeeper's `get` is `sync` plus a read, which isn't promised to be linearizable. Its "
@@ -84,11 +100,18 @@ def missing(results: dict) -> list[str]:
 def errors(results: dict) -> list[str]:
     """A line for each case in which operations failed."""
     cases = [*results["workloads"].items(), *results["same_client"].get("workloads", {}).items()]
+    cases += [(f"{case}, several workers", of) for case, of in results["several_workers"].get("workloads", {}).items()]
     cases += [(f"{name}, {row}", systems) for name, setting in results["distance"].items() for row, systems in setting["rows"].items()]
     for curve in results["curves"].values():
         for name, points in curve["systems"].items():
             cases += [(f"{one}, {point['size']} {curve['axis']}", {name: point[one]}) for point in points for one in curve["workloads"]]
-    return [f"{TITLES[name]}, {case}: {of['errors']} failed operations" for case, systems in cases for name, of in systems.items() if of.get("errors")]
+    return [
+        f"{TITLES[name]}, {case}: {of[key]} failed {what}"
+        for case, systems in cases
+        for name, of in systems.items()
+        for key, what in [("errors", "operations"), ("failed_rounds", "rounds")]
+        if of.get(key)
+    ]
 
 
 def steady():
@@ -103,7 +126,7 @@ def workload_rows(results):
             if "failed" in figures:
                 yield [case, TITLES[name], *["no result"] * len(COLUMNS), "–"]
                 continue
-            yield [case, TITLES[name], *[f"{figures[f]:.{places}f}" for _, f, _, places in COLUMNS], str(figures["errors"])]
+            yield [case, TITLES[name], *[f"{figures[f]:.{places}f}" if f in figures else "–" for _, f, _, places in COLUMNS], str(figures["errors"])]
             if name != "ringfence" and "failed" not in ours:
                 of = ratios(ours, figures)
                 cells = ["–" if of[f] is None else f"{of[f]:.2f}×" for _, f, _, _ in COLUMNS]
@@ -126,7 +149,6 @@ def lost(results):
         for name, theirs in by_system.items():
             if name == "ringfence" or "failed" in ours or "failed" in theirs:
                 continue
-            of = ratios(ours, theirs)
-            worse = [title for title, figure, _, _ in COLUMNS if of[figure] is not None and (of[figure] < 1 if figure == "ops_per_s" else of[figure] > 1)]
+            worse = [title for title, figure, _, _ in COLUMNS if beats(theirs, ours, figure)]
             if worse:
                 yield f"{case}: {TITLES[name]} is better in {', '.join(worse)}"

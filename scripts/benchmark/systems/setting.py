@@ -33,8 +33,8 @@ class Setting:
     round_trip_ms: int = 0
     added_sync_ms: int = 0
 
-    def launcher(self) -> list[str]:
-        """Returns the words that go before a server's command, to delay its syncs."""
+    def launcher(self, member: int = 0) -> list[str]:
+        """Returns the words that go before a member's command, to delay its syncs."""
         if not self.added_sync_ms:
             return []
         return [str(delay_program()), "syncs", str(self.added_sync_ms * 1000)]

@@ -73,7 +73,6 @@ class SystemInSetting(System):
         # Unlike a test, a measurement uses the real disk, and the caller's settings.
         servers.disks = self.home.resolve()
         servers.environment = dict(os.environ)
-        servers.launcher = self.setting.launcher()
         links = self.setting.links([port_of(peer) for peer in servers.peers], free_ports(nodes))
         dialed = self.cleanups.enter_context(links)
         servers.peer_addresses = [f"127.0.0.1:{port}" for port in dialed]
@@ -81,7 +80,9 @@ class SystemInSetting(System):
 
     def launch(self, *members: int) -> None:
         """Starts members on the data that they have, and waits until they serve."""
-        self.servers.launch(*members)
+        for member in members:
+            self.servers.launcher = self.setting.launcher(member)
+            self.servers.launch(member)
         self.pids = [process.pid for process in self.servers.processes.values()]
         until(f"{self.name} serves", lambda: all(map(self.serves, members)), pause_s=0.05)
 
