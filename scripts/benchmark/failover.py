@@ -96,6 +96,8 @@ def measure(system, given):
         system.start(NODES)
         clients = Clients(given.versus, system)
         try:
+            # The program answers once its clients have connected. It would miss an earlier fault.
+            clients.told()
             leads = None
             for number in range(1, given.times + 1):
                 time.sleep(CALM_S)
