@@ -132,10 +132,10 @@ pub fn learners_to_promote(statuses: &[MemberStatus]) -> Vec<u64> {
     if voters.is_multiple_of(2) || (voters == 1 && ready.len() > 1) { ready } else { Vec::new() }
 }
 
-/// Whether a member can acknowledge entries.
+/// Whether a member can acknowledge entries. One whose state differs may refuse them all.
 fn works(status: &MemberStatus) -> bool {
     let is_apart = !status.waits_for.is_empty() || status.removed || has_alarm(status, "quarantined");
-    status.reachable && !is_apart && !status.disk_full
+    status.reachable && !is_apart && !status.disk_full && !has_alarm(status, "differs")
 }
 
 fn of_leadership(statuses: &[MemberStatus]) -> Vec<Found> {

@@ -1,4 +1,5 @@
 //! A client notices a cluster that went back or was wiped, and raises no false alarm otherwise.
+//! An operator notices a member that went back.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -6,6 +7,7 @@ use futures::future::join_all;
 use ringfence_client::{Error, GetOptions, Loss, SessionOptions, WatchItem, WatchOptions, Watcher};
 use ringfence_harness::{
     TestCluster,
+    cli::Cli,
     wait::{until, within},
 };
 use ringfence_patterns::View;
@@ -150,4 +152,35 @@ async fn restarts_and_concurrent_calls_are_no_rollback_but_a_wipe_is_noticed() {
     while !matches!(next(&mut state).await.unwrap(), WatchItem::Snapshot { first: true, .. }) {}
     put(&cluster, "new", 1).await;
     assert!(matches!(next(&mut state).await, Ok(WatchItem::Events(events)) if events[0].kv.value == "new"));
+}
+
+#[tokio::test]
+async fn a_founder_on_its_disk_from_before_the_cluster_grew_raises_an_alarm_and_is_no_spare_voter() {
+    let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    let cli = Cli::of(&cluster);
+    put(&cluster, "saved", 1).await;
+    save_volume(&cluster).await;
+    for _ in 0..2 {
+        let id = cluster.make_joining().unwrap();
+        cluster.spawn([id]);
+        cli.add_learner(cluster.node(id)).await;
+        cli.until_succeeds(&["cluster", "promote", &id.to_string()]).await;
+    }
+    cluster.settle().await;
+    let entries = cluster.raw(1).status().await.unwrap().last_log_index;
+    cluster.kill([2, 3]).await;
+    roll_back(&cluster).await;
+    cluster.spawn([1]);
+    // With the longer log, the founder's entries contradict those of any later leader.
+    put(&cluster, "alone", entries as usize + 20).await;
+    cluster.spawn([2, 3]);
+    let is_reported = |health: &serde_json::Value| {
+        health["voters_spare"] == 0 && health["problems"].to_string().contains("node 1: ALARM differs")
+    };
+    let cli = Cli::plain(cluster.node(2).client_address());
+    until("the alarm", async || {
+        let output = cli.run(&["--json", "cluster", "health"]).await;
+        serde_json::from_slice(&output.stdout).ok().filter(is_reported).ok_or(output)
+    })
+    .await;
 }

@@ -239,6 +239,10 @@ impl Comparison {
             ringfence_probes::hit(ringfence_probes::marks::LEADER_REFUSED_BY_MAJORITY);
             return self.quarantine(&named(&sides.refusing)).await;
         }
+        let leader = view.voted_for.node_id;
+        if !view.others.contains_key(&leader) && self.refuses(leader) {
+            self.note_unknown_leader(leader).await;
+        }
         // If this member is the leader, it can't differ from the leader, so clear that alarm. A
         // follower with a different state raises its own alarm.
         if view.leader == Some(own) {
@@ -324,6 +328,23 @@ impl Comparison {
             "the state of member {node} differs from that of the leader, member {leader}, so acknowledged writes may have \
              been lost. Member {node} refuses fresh reads until a majority decides between them: start the members that are \
              down. If all run, save each state with `ringfence backup --stale`, and restore the right one"
+        );
+        alarms.raise(*node, alarm(AlarmKind::Differs, message));
+    }
+
+    /// Raises the alarm for a refused leader that isn't among the members that this one knows, and
+    /// so can't be asked. A disk from before the cluster grew causes that.
+    async fn note_unknown_leader(&self, leader: u64) {
+        let Admission { node, alarms, .. } = &self.parts.admission;
+        let quarantined = self.quarantined.lock().await;
+        if *quarantined {
+            return;
+        }
+        self.differs.store(true, Ordering::Release);
+        let message = format!(
+            "member {node} refuses all entries of the leader, member {leader}, which it doesn't know as a member: its disk \
+             is probably from before the cluster grew. The cluster lacks the writes that it has accepted on that disk \
+             since. Stop it, move its data directory away as evidence, and start it with join = true"
         );
         alarms.raise(*node, alarm(AlarmKind::Differs, message));
     }

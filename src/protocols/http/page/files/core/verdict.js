@@ -26,7 +26,8 @@ export function leaderless({ cluster, problems }) {
 function quorum({ cluster }) {
   const voters = cluster.members.filter((member) => member.voter);
   const needed = Math.floor(voters.length / 2) + 1;
-  const working = voters.filter((member) => member.reachable && !member.waits_for && !member.disk_full).length;
+  const agreeing = voters.filter(({ alarms }) => !alarms?.some(({ kind }) => kind === "differs"));
+  const working = agreeing.filter((member) => member.reachable && !member.waits_for && !member.disk_full).length;
   return { needed, spare: working - needed, complete: working === voters.length };
 }
 
