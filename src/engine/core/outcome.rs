@@ -29,6 +29,9 @@ pub struct Outcome {
     pub ended: Vec<Grant>,
     /// The details of each claim in `ended`, at the same index.
     pub tenures: Vec<Tenure>,
+    /// The ephemeral nodes that ended with their ZooKeeper sessions, one session after another.
+    /// Each has its key as its name, and the revision that created it as its token.
+    pub ended_nodes: Vec<(Grant, Tenure)>,
     /// The names of the queues in which the set of owners, or an owner's value, changed. Sorted,
     /// without duplicates.
     pub queues: Vec<Bytes>,
@@ -70,6 +73,17 @@ pub struct Tenure {
     pub ttl_ms: u64,
     /// The part of the entry that ended the claim.
     pub ended_by: EndedBy,
+    /// The start of the claim's last value.
+    pub value: Vec<u8>,
+}
+
+impl Tenure {
+    /// The most bytes of a value that a tenure keeps: enough for a leader's name or address.
+    pub const VALUE_BYTES_MAX: usize = 100;
+
+    pub(crate) fn start_of(value: &[u8]) -> Vec<u8> {
+        value[..value.len().min(Self::VALUE_BYTES_MAX)].to_vec()
+    }
 }
 
 /// The part of an entry that ended a claim.

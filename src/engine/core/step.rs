@@ -174,6 +174,7 @@ impl<'a> Step<'a> {
             session_user: session.map(|session| session.principal.clone()).unwrap_or_default(),
             ttl_ms: session.map_or(0, |session| session.ttl_ms),
             ended_by: self.part,
+            value: before.as_ref().map(|before| Tenure::start_of(before.value())).unwrap_or_default(),
         });
         if owner {
             self.queues.insert(name.clone());

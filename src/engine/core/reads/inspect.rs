@@ -151,6 +151,16 @@ impl<'a> SessionRef<'a> {
         self.session.connection
     }
 
+    /// The hash of an attached session's password.
+    pub fn password(self) -> &'a [u8] {
+        &self.session.password
+    }
+
+    /// The highest sequence number among the session's writes; 0 for none.
+    pub fn sequence(self) -> u64 {
+        self.session.retries.highest
+    }
+
     /// Number of the session's keys, claims included.
     pub fn key_count(self) -> usize {
         self.session.keys.len()

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use crate::command::{SessionId, SessionKind};
 use crate::levels::LEVEL_LARGE_TREE;
 use crate::limits::{DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
-use crate::outcome::EndedBy;
+use crate::outcome::{EndedBy, Grant, Tenure};
 use crate::sessions::CLOSED_MS;
 use crate::step::{Step, tag};
 
@@ -78,6 +80,7 @@ impl Step<'_> {
         }
         let (mut draft, mut queues) = (self.draft(), BTreeSet::new());
         for key in &part {
+            self.note_ended_node(id, key);
             self.delete_or_release(&mut draft, key, &mut queues);
         }
         queues.iter().for_each(|name| self.settle(name));
@@ -99,6 +102,7 @@ impl Step<'_> {
             match self.state.claim_of(key) {
                 Some(claim) => claims.push(claim),
                 None => {
+                    self.note_ended_node(id, key);
                     self.delete(&mut draft, key);
                 }
             }
@@ -108,5 +112,24 @@ impl Step<'_> {
         self.digest.tag(tag::SESSION_END).number(id.0);
         self.commit(draft);
         keys.len()
+    }
+
+    /// Adds a key to the outcome if it is a node of this session. Call it before deleting the key.
+    fn note_ended_node(&mut self, id: SessionId, key: &Bytes) {
+        if !self.state.nodes.reserves(key) {
+            return;
+        }
+        let Some((session, node)) = self.state.sessions.get(id).zip(self.state.node(key)) else { return };
+        let tenure = Tenure {
+            session_owner: session.owner.clone(),
+            claimed_wall_ms: 0,
+            granted_wall_ms: Some(node.stat.created_wall_ms),
+            session_user: session.principal.clone(),
+            ttl_ms: session.ttl_ms,
+            ended_by: self.part,
+            value: Tenure::start_of(&node.data.unwrap_or_default()),
+        };
+        let ended = Grant { name: key.clone(), key: key.clone(), session: id, token: node.stat.create_revision };
+        self.outcome.ended_nodes.push((ended, tenure));
     }
 }

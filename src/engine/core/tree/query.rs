@@ -39,7 +39,7 @@ impl Query for Node<'_> {
 
 impl State {
     /// Assembles a node from its key and its record.
-    pub(super) fn node(&self, key: &[u8]) -> Option<NodeView> {
+    pub(crate) fn node(&self, key: &[u8]) -> Option<NodeView> {
         let is_root = key == ROOT_KEY;
         let stored = self.keyspace.get(key);
         if !self.nodes.is_founded() || (stored.is_none() && !is_root) {
