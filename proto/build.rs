@@ -34,7 +34,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;
-    for (file, method) in [("ringfence.v1.rs", "hold"), ("ringfence.peer.v1.rs", "find_holds")] {
+    let newer = [("ringfence.v1.rs", "hold"), ("ringfence.v1.rs", "list_keys"), ("ringfence.peer.v1.rs", "find_holds")];
+    for (file, method) in newer {
         let code = with_default_body(&fs::read_to_string(out.join(file))?, method);
         fs::write(out.join(file), code.ok_or(format!("no server trait has `{method}`"))?)?;
     }

@@ -71,7 +71,9 @@ async fn past_holds(worker: &mut Worker) {
     for _ in 0..2 {
         let Ok(page) = worker.new_grpc_caller().ask(question.clone()).await else { return };
         question.before = page.holds.last().cloned();
-        holds.extend(page.holds.into_iter().filter(|hold| !hold.ended.is_empty()).map(|hold| PastHold {
+        // ZooKeeper's nodes are no claims.
+        let claims = page.holds.into_iter().filter(|hold| !hold.name.starts_with(b"zk/"));
+        holds.extend(claims.filter(|hold| !hold.ended.is_empty()).map(|hold| PastHold {
             at: worker.recorder().now(),
             lock: text(&hold.name),
             token: hold.token,

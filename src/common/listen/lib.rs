@@ -8,6 +8,7 @@
 pub mod attended;
 #[cfg(not(madsim))]
 mod budget;
+mod caller;
 #[cfg(not(madsim))]
 mod connection;
 #[cfg(not(madsim))]
@@ -33,6 +34,7 @@ mod tls;
 #[cfg(not(madsim))]
 mod turns;
 
+pub use caller::describe_caller;
 #[cfg(not(madsim))]
 pub use connection::{CertificateName, Connection};
 #[cfg(not(madsim))]

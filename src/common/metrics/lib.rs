@@ -65,7 +65,10 @@ pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
 /// Holds that were lost while this member led, by the causes in [`LOSS_CAUSES`].
 pub static LOCKS_LOST: [Counter; LOSS_CAUSES.len()] = [const { Counter::new() }; LOSS_CAUSES.len()];
 /// The labels of [`LOCKS_LOST`].
-pub const LOSS_CAUSES: [&str; 3] = ["expired", "forced", "session_closed"];
+pub const LOSS_CAUSES: [&str; 4] = ["expired", "forced", "session_closed", "gave_up"];
+/// ZooKeeper sessions that expired or were closed by an operator while they owned nodes, and while
+/// this member led.
+pub static ZOOKEEPER_SESSIONS_LOST: Counter = Counter::new();
 /// The cluster's outages that have ended since this member started.
 pub static OUTAGES: Counter = Counter::new();
 /// Their total length.
@@ -119,6 +122,12 @@ pub fn write(text: &mut Text) {
     for (cause, count) in LOSS_CAUSES.into_iter().zip(&LOCKS_LOST) {
         text.sample("locks_lost_total", &[("cause", cause)], count.get());
     }
+    text.single(
+        "zookeeper_sessions_lost_total",
+        "counter",
+        "ZooKeeper sessions that lost their ephemeral nodes while this member led.",
+        ZOOKEEPER_SESSIONS_LOST.get(),
+    );
     text.single(
         "outages_total",
         "counter",

@@ -1,7 +1,12 @@
-//! The one record of each claim that has ended. The audit trail, the lock history, the page, the
-//! log and the metrics all read it.
+//! The one record of each claim that has ended, and of each node that has ended with its ZooKeeper
+//! session. The audit trail, the lock history, the page, the log and the metrics all read it.
 
-use ringfence_core::{Command, EndedBy, Entry, Outcome, Revision, SessionId, Token};
+use ringfence_core::{Command, EndedBy, Entry, Grant, Outcome, Revision, SessionId, Tenure, Token};
+
+use crate::remark::{self, Remark};
+
+/// Begins each description of a session that a member has made up for a client without one.
+pub(crate) const NAMELESS: &str = "gRPC client";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -13,6 +18,10 @@ pub enum Ending {
     Expired,
     /// A client closed the claim's session.
     Closed,
+    /// An operator closed the claim's session, and said so.
+    ClosedByForce,
+    /// The holder had lost its lock by its own judgement, and said so.
+    GaveUp,
 }
 
 /// A claim that has ended. Times come from the leader's wall clock. `T` is the type of the text
@@ -26,11 +35,14 @@ pub struct Hold<T> {
     pub user: T,
     /// The user whose request ended the claim; empty if the entry names none.
     pub by: T,
-    /// The reason for a forced release; may be empty.
+    /// An operator's reason, or the holder's cause for giving up; may be empty.
     pub reason: T,
+    /// The start of the claim's value.
+    pub value: T,
     pub session: SessionId,
     pub token: Token,
     pub ttl_ms: u64,
+    /// 0 for a node.
     pub claimed_wall_ms: u64,
     /// When the claim got the lock; `None` if it never did.
     pub granted_wall_ms: Option<u64>,
@@ -42,38 +54,54 @@ pub struct Hold<T> {
 
 /// Describes the claims that an entry ended, in the order of `outcome.ended`.
 pub(crate) fn holds<'a>(entry: &'a Entry, outcome: &'a Outcome) -> impl Iterator<Item = Hold<&'a [u8]>> {
-    outcome.ended.iter().zip(&outcome.tenures).map(|(claim, tenure)| {
-        let (ending, by, reason) = cause(entry, tenure.ended_by);
-        Hold {
-            name: &claim.name[..],
-            owner: tenure.session_owner.as_bytes(),
-            user: tenure.session_user.as_bytes(),
-            by: by.as_bytes(),
-            reason: reason.as_bytes(),
-            session: claim.session,
-            token: claim.token,
-            ttl_ms: tenure.ttl_ms,
-            claimed_wall_ms: tenure.claimed_wall_ms,
-            granted_wall_ms: tenure.granted_wall_ms,
-            ended_wall_ms: entry.wall_ms,
-            revision: outcome.revision,
-            ending,
-        }
-    })
+    outcome.ended.iter().zip(&outcome.tenures).map(|(claim, tenure)| hold(entry, outcome, claim, tenure))
+}
+
+/// Describes the nodes that an entry ended with their sessions. Leaves out the remains of a huge
+/// session that an earlier entry closed, because this entry doesn't say who did that.
+pub(crate) fn nodes<'a>(entry: &'a Entry, outcome: &'a Outcome) -> impl Iterator<Item = Hold<&'a [u8]>> {
+    let known = outcome.ended_nodes.iter().filter(|(_, tenure)| tenure.ended_by != EndedBy::EarlierClose);
+    known.map(|(node, tenure)| hold(entry, outcome, node, tenure))
+}
+
+fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a Tenure) -> Hold<&'a [u8]> {
+    let (ending, by, reason) = cause(entry, tenure);
+    Hold {
+        name: &claim.name[..],
+        owner: tenure.session_owner.as_bytes(),
+        user: tenure.session_user.as_bytes(),
+        by: by.as_bytes(),
+        reason: reason.as_bytes(),
+        value: &tenure.value,
+        session: claim.session,
+        token: claim.token,
+        ttl_ms: tenure.ttl_ms,
+        claimed_wall_ms: tenure.claimed_wall_ms,
+        granted_wall_ms: tenure.granted_wall_ms,
+        ended_wall_ms: entry.wall_ms,
+        revision: outcome.revision,
+        ending,
+    }
 }
 
 /// Returns how a claim ended, which user ended it, and the reason that the user gave.
-fn cause(entry: &Entry, ended_by: EndedBy) -> (Ending, &str, &str) {
-    let request = match ended_by {
+fn cause<'a>(entry: &'a Entry, tenure: &Tenure) -> (Ending, &'a str, &'a str) {
+    let position = match tenure.ended_by {
         EndedBy::Expiry => return (Ending::Expired, "", ""),
         EndedBy::EarlierClose => return (Ending::Closed, "", ""),
-        EndedBy::Request(position) => &entry.requests[position],
+        EndedBy::Request(position) => position,
     };
+    let request = &entry.requests[position];
     let by = request.by.as_ref().map_or("", |caller| &caller.principal);
-    match &request.command {
-        Command::ForceRelease { reason, .. } => (Ending::Forced, by, reason),
-        Command::CloseSession { .. } => (Ending::Closed, by, ""),
-        Command::Release { .. } | Command::Withdraw(_) | Command::Requeue(_) => (Ending::Released, by, ""),
+    match (&request.command, remark::on(&entry.requests, position)) {
+        // Another user must not pass its own act off as the holder's.
+        (_, Some(Remark::GaveUp(cause))) if by.is_empty() || *by == *tenure.session_user => (Ending::GaveUp, by, cause),
+        (Command::ForceRelease { reason, .. }, _) => (Ending::Forced, by, reason),
+        (Command::CloseSession { .. }, Some(Remark::Forced(reason))) => (Ending::ClosedByForce, by, reason),
+        // This is a ZooKeeper session's own client, even if it has logged in since it opened it.
+        (Command::CloseSession { .. }, _) if request.connection != 0 => (Ending::Closed, "", ""),
+        (Command::CloseSession { .. }, _) => (Ending::Closed, by, ""),
+        (Command::Release { .. } | Command::Withdraw(_) | Command::Requeue(_), _) => (Ending::Released, by, ""),
         _ => (Ending::Deleted, by, ""),
     }
 }
@@ -86,6 +114,7 @@ impl<T> Hold<T> {
             user: convert(&self.user),
             by: convert(&self.by),
             reason: convert(&self.reason),
+            value: convert(&self.value),
             session: self.session,
             token: self.token,
             ttl_ms: self.ttl_ms,
@@ -105,9 +134,9 @@ impl Hold<&[u8]> {
         !self.by.is_empty() && self.by != self.user
     }
 
-    /// Whether the claim owned its lock, and its holder didn't give it up.
+    /// Whether the claim owned its lock, and its holder didn't release it of its own accord.
     pub fn is_lost(&self) -> bool {
-        let was_taken = matches!(self.ending, Ending::Forced | Ending::Expired) || self.was_ended_by_another();
-        was_taken && self.granted_wall_ms.is_some()
+        let is_ordinary = matches!(self.ending, Ending::Released | Ending::Deleted | Ending::Closed);
+        (!is_ordinary || self.was_ended_by_another()) && self.granted_wall_ms.is_some()
     }
 }

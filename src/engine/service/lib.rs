@@ -49,6 +49,7 @@ pub mod member;
 mod observe;
 pub mod proposer;
 pub mod reader;
+mod remark;
 pub mod streams;
 mod telemetry;
 pub mod watch;
@@ -65,8 +66,9 @@ pub use calls::write_path::InOrder;
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
-pub use observe::{description::Described, lock_history};
+pub use observe::{description::Described, lock_history, lock_keys};
 pub use proposer::{Interest, Patience};
+pub use remark::Remark;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 

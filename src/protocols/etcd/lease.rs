@@ -6,6 +6,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use ringfence_core::{Command, OpenSession, Refusal, SessionId, SessionKind, query::SessionView};
+use ringfence_listen::describe_caller;
 use ringfence_service::{
     Freshness, Service, ServiceError,
     authorization::{SessionIds, SessionTerm, SessionTermAnswer},
@@ -33,23 +34,31 @@ const GROUPS_MAX: usize = 64;
 /// The page size for listing all leases.
 const PAGE: usize = 1000;
 
+/// Describes a lease by its id as `etcdctl` prints it, and by its client's program and address.
+fn description(id: SessionId, grant: Option<u32>, client: Option<String>) -> String {
+    let parts = [Some(format!("etcd lease {id}")), grant.map(|grant| format!("(grant {grant})")), client];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
 #[ringfence_async_impl::async_impl]
 impl lease_server::Lease for Frontend {
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let service = self.service(&request)?;
-        let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
+        let client = describe_caller(&request);
+        let pb::LeaseGrantRequest { ttl, id: wanted } = request.into_inner();
         if ttl > TTL_SECONDS_MAX {
             return Err(errors::TTL_TOO_LARGE.into());
         }
         let ttl_ms = u64::try_from(ttl).unwrap_or_default().max(TTL_SECONDS_MIN) * 1000;
-        let id = match u64::try_from(id) {
+        let id = match u64::try_from(wanted) {
             Ok(0) => (rand::random::<u64>() >> 1).max(1),
             Ok(id) => id,
             Err(_) => return Err(own(Code::InvalidArgument, "negative lease ids are not supported")),
         };
         // Make the session's description unique. Otherwise, if two clients ask for the same lease
         // id, the state would mistake the second request for a retry of the first.
-        let owner = format!("etcd lease {:08x}", rand::random::<u32>());
+        let grant = Some(rand::random()).filter(|_| wanted != 0);
+        let owner = description(SessionId(id), grant, client);
         let opened = OpenSession { kind: SessionKind::Lease, ..OpenSession::new(SessionId(id), ttl_ms, owner) };
         service.write(Command::OpenSession(opened), None).await.map_err(status)?;
         let header = header(service.header(0));

@@ -13,11 +13,17 @@ use crate::errors::{self, LEASE_NOT_FOUND};
 const OWN_TTL_MS: u64 = 60_000;
 
 /// Claims a name, and waits until the claim is granted. Reuses the lease's existing claim, if it
-/// has one. Dropping the future withdraws the claim.
+/// has one. Dropping the future withdraws the claim. `client` describes the caller.
 ///
 /// # Errors
 /// etcd's status for the failure.
-pub async fn claim(service: &Service, name: Bytes, lease: i64, value: Bytes) -> Result<ClaimView, Status> {
+pub async fn claim(
+    service: &Service,
+    name: Bytes,
+    lease: i64,
+    value: Bytes,
+    client: Option<String>,
+) -> Result<ClaimView, Status> {
     let session = match lease {
         ..0 => return Err(unnamed(LEASE_NOT_FOUND.into())),
         0 => random_session_id(),
@@ -25,8 +31,9 @@ pub async fn claim(service: &Service, name: Bytes, lease: i64, value: Bytes) -> 
     };
     let (suffix, attempt) = (Bytes::new(), random::<u64>() | ATTEMPT_DRAWN);
     let claim = Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt, call: 0, only_if_free: false };
+    let owner = || format!("a lock without a lease{}", client.map(|client| format!(", {client}")).unwrap_or_default());
     let granted = match lease {
-        0 => service.claim_with_ttl(claim, OWN_TTL_MS, "a lock without a lease".to_owned(), Until::Granted(None)),
+        0 => service.claim_with_ttl(claim, OWN_TTL_MS, owner(), Until::Granted(None)),
         _ => service.claim(claim, None),
     };
     granted.await.map_err(status)

@@ -16,7 +16,7 @@ use ringfence_core::{
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::v1;
-use ringfence_service::{Freshness, Underway};
+use ringfence_service::{Freshness, Remark, Underway};
 use tonic::{Request, Status};
 
 use super::errors::{invalid, limit_exceeded, refused};
@@ -40,6 +40,11 @@ pub fn freshness(consistency: i32, min_revision: Revision) -> Result<Freshness, 
 /// started and may have been applied.
 pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
     request.extensions().get().cloned()
+}
+
+/// Returns the cause for which the caller gave its lock up, if it names one.
+pub(crate) fn gave_up<T>(request: &Request<T>) -> Option<Remark> {
+    Remark::gave_up(request.metadata().get(ringfence_proto::GAVE_UP)?.as_encoded_bytes())
 }
 
 /// Converts a required session id.

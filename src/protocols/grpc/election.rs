@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{self, header, response_header},
-    convert_request::{attempt, freshness, request_id, session_id, wait},
+    convert_request::{attempt, freshness, gave_up, request_id, session_id, wait},
     errors::{Reply, invalid, status},
     frontend::Frontend,
 };
@@ -92,9 +92,10 @@ impl election_server::Election for Frontend {
     }
 
     async fn resign(&self, request: Request<v1::ElectionResignRequest>) -> Reply<v1::ElectionResignResponse> {
+        let remark = gave_up(&request);
         let request = request.into_inner();
         let command = Release(request.name, session_id(request.session_id)?, Which::Token(request.token));
-        let view = self.service.write(command, None).await.map_err(status)?;
+        let view = self.service.write_with(command, remark).await.map_err(status)?;
         Ok(Response::new(v1::ElectionResignResponse { header: header(&self.service, view.mod_revision) }))
     }
 

@@ -6,7 +6,7 @@ use ringfence_core::{
 };
 use ringfence_proto::v1::{self, lock_server};
 use ringfence_service::{
-    Freshness, Service, Until,
+    Freshness, Remark, Service, Until,
     writes::{ForceRelease, Release, Write},
 };
 use tonic::{Request, Response};
@@ -14,7 +14,7 @@ use tonic::{Request, Response};
 use crate::{
     answer_size::{fit_locks, fit_queue},
     convert::{self, header, response_header},
-    convert_request::{claim, claim_set, freshness, page, session_id, wait},
+    convert_request::{claim, claim_set, freshness, gave_up, page, session_id, wait},
     errors::{Reply, status},
     frontend::Frontend,
 };
@@ -30,8 +30,12 @@ impl Frontend {
         })
     }
 
-    async fn released(&self, release: impl Write<Reply = ClaimView>) -> Reply<v1::LockReleaseResponse> {
-        let view = self.service.write(release, None).await.map_err(status)?;
+    async fn released(
+        &self,
+        release: impl Write<Reply = ClaimView>,
+        remark: Option<Remark>,
+    ) -> Reply<v1::LockReleaseResponse> {
+        let view = self.service.write_with(release, remark).await.map_err(status)?;
         Ok(Response::new(v1::LockReleaseResponse {
             header: header(&self.service, view.mod_revision),
             claim: Some(convert::claim(view)),
@@ -49,7 +53,8 @@ impl Frontend {
 #[ringfence_async_impl::async_impl]
 impl lock_server::Lock for Frontend {
     async fn hold(&self, request: Request<v1::LockHoldRequest>) -> Reply<v1::LockHoldResponse> {
-        crate::hold::hold(&self.service, request.into_inner()).await.map(Response::new)
+        let service = self.naming(&request, |it| it.owner.is_empty() && it.token == 0);
+        crate::hold::hold(&service, request.into_inner()).await.map(Response::new)
     }
 
     async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
@@ -76,11 +81,12 @@ impl lock_server::Lock for Frontend {
     }
 
     async fn acquire_all(&self, request: Request<v1::LockAcquireAllRequest>) -> Reply<v1::LockAcquireAllResponse> {
+        let service = self.naming(&request, |it| it.open_session.as_ref().is_some_and(|new| new.owner.is_empty()));
         let mut request = request.into_inner();
         let (id, patience) = (session_id(request.session_id)?, wait(request.wait_ms)?);
         let session = request.open_session.take().map(|session| OpenSession::new(id, session.ttl_ms, session.owner));
         let until = if session.is_some() { Until::Queued } else { Until::Granted(patience) };
-        let views = self.service.claim_all(session, claim_set(request)?, until).await.map_err(status)?;
+        let views = service.claim_all(session, claim_set(request)?, until).await.map_err(status)?;
         let revision = views.iter().map(|view| view.token.max(view.mod_revision)).max().unwrap_or_default();
         Ok(Response::new(v1::LockAcquireAllResponse {
             header: header(&self.service, revision),
@@ -89,13 +95,14 @@ impl lock_server::Lock for Frontend {
     }
 
     async fn release(&self, request: Request<v1::LockReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
+        let remark = gave_up(&request);
         let request = request.into_inner();
         let which = match request.token {
             0 => Which::Suffix(request.suffix),
             token => Which::Token(token),
         };
         let session = session_id(request.session_id)?;
-        self.released(Release(request.name, session, which)).await
+        self.released(Release(request.name, session, which), remark).await
     }
 
     async fn validate(&self, request: Request<v1::LockValidateRequest>) -> Reply<v1::LockValidateResponse> {
@@ -144,7 +151,7 @@ impl lock_server::Lock for Frontend {
 
     async fn force_release(&self, request: Request<v1::LockForceReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         let v1::LockForceReleaseRequest { name, token, reason } = request.into_inner();
-        self.released(ForceRelease(name, token, reason)).await
+        self.released(ForceRelease(name, token, reason), None).await
     }
 
     async fn set_permits(&self, request: Request<v1::LockSetPermitsRequest>) -> Reply<v1::LockSetPermitsResponse> {

@@ -6,14 +6,14 @@ use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use ringfence_core::{Claim, limits::RENEWALS_MAX, query::Sessions};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 use ringfence_proto::v1::{self, session_server};
-use ringfence_service::{Patience, Service, ServiceError, Until, writes::CloseSession};
+use ringfence_service::{Patience, Service, ServiceError, Until};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     convert::{self, header, response_header, session_info},
-    convert_request::{freshness, mode, page, session_id, underway},
+    convert_request::{freshness, gave_up, mode, page, session_id, underway},
     errors::{Reply, limit_exceeded, refused_subject, requests_ended, status, stopping},
     frontend::Frontend,
 };
@@ -37,11 +37,12 @@ type Renewal = Result<v1::SessionRenewResponse, Status>;
 impl session_server::Session for Frontend {
     async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         let underway = underway(&request);
+        let service = self.naming(&request, |it| it.owner.is_empty());
         let v1::SessionOpenRequest { ttl_ms, owner, claim } = request.into_inner();
         let (id, claim) = match claim.map(first_claim).transpose()? {
-            None => (self.service.open_session(ttl_ms, owner, underway).await.map_err(status)?, None),
+            None => (service.open_session(ttl_ms, owner, underway).await.map_err(status)?, None),
             Some(claim) => {
-                let queued = self.service.claim_with_ttl(claim, ttl_ms, owner, Until::Queued).await.map_err(status)?;
+                let queued = service.claim_with_ttl(claim, ttl_ms, owner, Until::Queued).await.map_err(status)?;
                 (queued.session, Some(convert::claim(queued)))
             }
         };
@@ -74,8 +75,8 @@ impl session_server::Session for Frontend {
     }
 
     async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
-        let id = session_id(request.into_inner().session_id)?;
-        let deleted = self.service.write(CloseSession(id), None).await.map_err(subject_status)?;
+        let id = session_id(request.get_ref().session_id)?;
+        let deleted = self.service.close_session(id, gave_up(&request)).await.map_err(subject_status)?;
         Ok(Response::new(v1::SessionCloseResponse { header: header(&self.service, 0), deleted }))
     }
 

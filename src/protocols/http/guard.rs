@@ -55,7 +55,7 @@ const ENGINES: [&[u8]; 3] = [b"Gecko", b"Trident", b"Presto"];
 /// The methods that configured origins may use.
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE");
 const HEADERS: HeaderValue =
-    HeaderValue::from_static("authorization, content-type, if-match, if-none-match, last-event-id");
+    HeaderValue::from_static("authorization, content-type, if-match, if-none-match, last-event-id, ringfence-gave-up");
 const EXPOSED: HeaderValue = HeaderValue::from_static("etag, link, retry-after");
 
 /// The content security policy that forbids responses to run or load anything. The operators' page

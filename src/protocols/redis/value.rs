@@ -8,8 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{BufMut as _, Bytes};
-
-const MAGIC: &[u8] = b"\xffredis\0";
+use ringfence_service::lock_keys::REDIS_MAGIC as MAGIC;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {

@@ -264,7 +264,7 @@ impl Observer for Watches {
             return;
         }
         // Close the connections of expired sessions. A session that was closed needs no handling
-        // here, because the request to close it can only come from its own connection.
+        // here, because only its own connection can close it. An operator attaches it first.
         for client in outcome.expired.iter().filter_map(|id| table.sessions.get(id)) {
             client.close(Closed::SessionGone);
         }

@@ -65,7 +65,10 @@ impl Client {
         Self { address, certificate_name: connection.certificate_name(), line: connection.line.clone() }
     }
 
-    fn attach_certificate_name<B>(&self, request: &mut Request<B>) {
+    fn attach_to<B>(&self, request: &mut Request<B>) {
+        if let Some(address) = self.address {
+            request.extensions_mut().insert(ConnectInfo(address));
+        }
         if let Some(name) = &self.certificate_name {
             request.extensions_mut().insert(name.clone());
         }
@@ -97,7 +100,7 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
             }
         };
         if is_grpc {
-            self.client.attach_certificate_name(&mut request);
+            self.client.attach_to(&mut request);
             if request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip") {
                 request.headers_mut().remove(ENCODING);
                 request = request.map(RequestBody::inflated);
@@ -116,11 +119,8 @@ fn route<B>(router: &Router, mut request: Request<B>, client: &Client) -> BoxFut
 where
     B: http_body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
 {
-    client.attach_certificate_name(&mut request);
+    client.attach_to(&mut request);
     request.extensions_mut().insert(client.line.clone());
-    if let Some(address) = client.address {
-        request.extensions_mut().insert(ConnectInfo(address));
-    }
     router.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed()
 }
 

@@ -1,10 +1,12 @@
 //! The calls that one caller can make, and the steps of a read and a write.
 
 pub(crate) mod attached;
+pub(crate) mod closing;
 pub(crate) mod fresh_clock;
 pub mod large;
 #[cfg(not(madsim))]
 mod logins;
+pub(crate) mod nameless;
 pub(crate) mod reply_room;
 pub mod service;
 pub(crate) mod session_pool;

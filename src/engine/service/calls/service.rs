@@ -54,6 +54,8 @@ pub struct Service {
     principal: Principal,
     /// Requests count against the caller's rate.
     counts: bool,
+    /// The caller's program and address, if the request may need them.
+    client: Option<Arc<str>>,
 }
 
 struct Shared {
@@ -301,6 +303,17 @@ impl Service {
         self.for_principal(self.principal.clone().in_trace(Some(trace)))
     }
 
+    /// Returns a service that describes new sessions by this program and address, unless they have
+    /// a description.
+    #[must_use]
+    pub fn for_client(&self, client: Option<String>) -> Self {
+        Self { client: client.map(Arc::from), ..self.clone() }
+    }
+
+    pub(super) fn client(&self) -> Option<&str> {
+        self.client.as_deref()
+    }
+
     /// The service for a simulated user, who has no credentials.
     #[cfg(madsim)]
     pub fn as_user(&self, name: &str) -> Self {
@@ -314,7 +327,7 @@ impl Service {
     }
 
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
-        Self { shared: self.shared.clone(), principal, counts: true }
+        Self { shared: self.shared.clone(), principal, counts: true, client: None }
     }
 
     /// Returns a service whose requests don't count against the caller's rate. It is for a protocol
@@ -403,7 +416,7 @@ impl Callers {
     pub fn new(member: Member, quotas: Bounds, trail: Option<Trail>, identities: Identities) -> Self {
         quotas.follow(&member);
         let shared = Shared { member, quotas, audit: Audit(trail), identities };
-        Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true })
+        Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true, client: None })
     }
 
     /// The service for callers without credentials.

@@ -10,12 +10,13 @@ use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{Command, Refusal, Reply, Request, RequestId};
 use tokio::time::sleep;
 
-use super::{service::Service, write_effect::Underway};
+use super::{nameless, service::Service, write_effect::Underway};
 use crate::{
     access::authorization,
     errors::{Result, ServiceError},
     limits::WRITES_DRAIN_TIMEOUT,
     proposer::{Replies, WriteError},
+    remark::is_remark,
 };
 
 /// Maximum number of attempts when access rules change during a write.
@@ -70,10 +71,16 @@ impl Service {
     /// Checks a write against the caller's roles and quotas, and appends it to `entry`.
     async fn admit(&self, request: &mut Request, entry: &mut Vec<Request>, scope: Scope) -> Result<()> {
         let (member, principal) = (self.member(), self.principal());
+        if let Some(explained) = entry.last().filter(|_| is_remark(request)) {
+            let by = explained.by.clone();
+            entry.push(Request { by, ..request.clone() });
+            return Ok(());
+        }
         if scope == Scope::Prefix {
             member.check(request).await?;
         }
         entry.push(authorization::allow(member, principal, request).await?);
+        entry.last_mut().into_iter().for_each(|allowed| self.describe_nameless(allowed));
         self.quotas().allow(member, principal, entry).await.inspect_err(|_| drop(entry.pop()))
     }
 
@@ -82,6 +89,7 @@ impl Service {
     pub(crate) async fn execute(&self, requests: &mut [Request], scope: Scope, tries: &mut usize) -> Result<Replies> {
         let (member, principal) = (self.member(), self.principal());
         let events = self.audit().prepare(principal, requests);
+        let mut has_caught_up = false;
         let replies = 'attempts: loop {
             let mut entry = Vec::with_capacity(requests.len());
             for request in &mut *requests {
@@ -99,6 +107,12 @@ impl Service {
                 scope == Scope::All || concerns_connection(refusal) || WriteError::of_refusal(refusal).is_some()
             };
             let Some(end) = replies.iter().position(|it| it.as_ref().is_err_and(is_fatal)) else { break Ok(replies) };
+            if !has_caught_up && nameless::may_be_retry(&requests[end], &replies[end]) {
+                has_caught_up = true;
+                // The entry's claims may have been made.
+                member.reader.linearizable().await.map_err(|_| WriteError::Unknown)?;
+                continue;
+            }
             if !self.should_retry(&replies[end].clone().map_err(ServiceError::from), tries).await? {
                 break Ok(replies);
             }
@@ -125,7 +139,11 @@ impl Service {
     /// the write may be applied from then on. If the server stops and the write doesn't finish in
     /// time, returns "outcome unknown", so that the client gets an answer before its connection
     /// closes.
-    async fn attend(&self, underway: Option<Underway>, write: impl Future<Output = Result<Reply>>) -> Result<Reply> {
+    pub(super) async fn attend(
+        &self,
+        underway: Option<Underway>,
+        write: impl Future<Output = Result<Reply>>,
+    ) -> Result<Reply> {
         let member = self.member();
         let mark = async {
             if let Some(underway) = underway {

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ringfence_core::{
-    KeyVersion, SessionId, Span, State,
+    KeyVersion, SessionId, SessionKind, Span, State,
     access::{Access, ActsFor, GrantsOf, Rights},
     inspect::{ClaimRef, QueueRef, SessionRef},
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
@@ -99,7 +99,7 @@ impl Service {
 
 /// One state and its history, filtered by one caller's rights.
 pub struct Visible {
-    state: State,
+    pub(super) state: State,
     stats: StatsAnswer,
     may: Permissions,
     holds: HoldsSnapshot,
@@ -226,6 +226,9 @@ impl Visible {
     }
 
     pub fn may_close(&self, session: SessionId) -> bool {
+        if self.state.session_ref(session).is_some_and(|session| session.kind() == SessionKind::Attached) {
+            return self.may.admin;
+        }
         self.state.read(&ActsFor { principal: &self.may.user, session }).unwrap_or(false)
     }
 

@@ -5,6 +5,10 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use ringfence_core::{SessionId, Tenure};
+
+use crate::ended::NAMELESS;
+
 /// The parts of a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Described<'a> {
@@ -42,6 +46,36 @@ impl<'a> Described<'a> {
     }
 }
 
+/// Names a holder by all that a person can search for: its program and host, its session's id as
+/// its own protocol prints it, and its value.
+pub(crate) fn holder(owner: &str, session: SessionId, value: &[u8]) -> String {
+    let words = Described::parse(owner).in_words(session);
+    let is_random = |rest: &str| rest.len() <= 9 && rest.trim().chars().all(|digit| digit.is_ascii_hexdigit());
+    let words = match owner.strip_prefix("etcd lease") {
+        // Restored leases, and those that an older member granted, lack their ids.
+        Some(rest) if is_random(rest) => format!("etcd lease {session}"),
+        _ if owner.starts_with("ZooKeeper client ") => format!("{owner}, session {:#x}", session.0),
+        _ if owner.starts_with(NAMELESS) => format!("{words}, id {}", session.0),
+        _ => words,
+    };
+    match text_of(value) {
+        text if text.is_empty() => words,
+        text => format!("{words}, value \"{text}\""),
+    }
+}
+
+/// Returns the start of a value, or nothing if it isn't text.
+pub(crate) fn text_of(value: &[u8]) -> String {
+    let start = &value[..value.len().min(Tenure::VALUE_BYTES_MAX)];
+    let text = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    // The cut may split a character of up to four bytes.
+    match start.len() - text.len() {
+        0..4 if start.len() == Tenure::VALUE_BYTES_MAX => format!("{text}…"),
+        0 => text.to_owned(),
+        _ => String::new(),
+    }
+}
+
 fn split_host(owner: &str) -> Option<(&str, &str)> {
     let (rest, host) = owner.trim_end().rsplit_once(' ')?;
     let program = rest.strip_suffix(" on").or_else(|| rest.strip_suffix(" at"));
@@ -60,6 +94,15 @@ fn split_process(text: &str) -> Option<(&str, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_holder_has_the_id_that_its_protocol_prints_and_a_value_that_is_text() {
+        let named = |owner, value| holder(owner, SessionId(0xabc), value);
+        assert_eq!(named("etcd lease 32203bc2", b"anna"), r#"etcd lease 0000000000000abc, value "anna""#);
+        assert_eq!(named("ZooKeeper client [::1]:7", b"\xff"), "ZooKeeper client [::1]:7, session 0xabc");
+        assert_eq!(named("gRPC client curl at 10.0.0.7", b""), "gRPC client curl on 10.0.0.7, id 2748");
+        assert_eq!(text_of("€".repeat(40).as_bytes()), "€".repeat(33) + "…");
+    }
 
     #[test]
     fn the_descriptions_of_all_clients_are_split() {

@@ -1,18 +1,19 @@
 //! Answers who held a lock, and how each hold ended, from the records of all members.
 
 use futures::future::{BoxFuture, join};
-use ringfence_core::{ClaimView, Span, query::Queue};
+use ringfence_core::{ClaimView, SessionId, Span, query::Queue, tree::NodeCount};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange},
-    v1::{LockHistoryRequest, LockHistoryResponse, RecordedHold},
+    v1::{LockHistoryRequest, LockHistoryResponse, LockKey, Period, RecordedHold},
 };
 
-pub use super::losses::record::{cause, length_s};
+pub use super::losses::record::{cause, is_node, length_s};
 use super::losses::{
     coverage::Coverage,
     record::{self, Periods},
-    search::Search,
+    search::{Search, node_key},
 };
+use super::{description, keyset::KeySet, lock_keys};
 use crate::{
     access::authorization::Need, calls::service::Service, cluster::members::Members, errors::Result, proposer::wall_ms,
 };
@@ -41,6 +42,11 @@ pub fn list<'a>(
         } else {
             let (queue, _) = service.look(&Queue { name: wanted.name.clone(), limit: OWNERS_MAX })?;
             present.extend(queue.owners.into_iter().filter(|_| !wanted.lost).map(|owner| present_hold(service, owner)));
+            if !wanted.lost && has_tree(service) && node_key(&wanted.name).is_some() {
+                let name = wanted.name.clone();
+                let nodes = service.survey(move |visible| lock_keys::find(visible, &name, OWNERS_MAX)).await?;
+                present.extend(nodes.keys.into_iter().map(|node| present_node(service, node)));
+            }
         }
         let search = HoldSearch { wanted: Some(wanted), ..HoldSearch::default() };
         Ok(LockHistoryResponse { stale: !is_current, ..gather(service, members, search, present).await? })
@@ -57,24 +63,40 @@ pub fn browse<'a>(
     members: &'a Members,
     wanted: LockHistoryRequest,
 ) -> BoxFuture<'a, Result<LockHistoryResponse>> {
-    let search = HoldSearch { with_waiters: wanted.name.is_empty(), wanted: Some(wanted), visible: Vec::new() };
+    let search = HoldSearch { with_waiters: wanted.name.is_empty(), wanted: Some(wanted), ..HoldSearch::default() };
     Box::pin(gather(service, members, search, Vec::new()))
 }
 
 fn present_hold(service: &Service, claim: ClaimView) -> RecordedHold {
-    let (_, state) = service.member().replica.state();
-    let session = state.session_ref(claim.session);
     RecordedHold {
         name: claim.name,
         token: claim.token,
-        session_id: claim.session.0,
-        session_owner: claim.session_owner,
-        user: session.map(|session| session.principal().to_owned()).unwrap_or_default(),
-        ttl_ms: session.map_or(0, |session| session.ttl_ms),
         claimed_wall_ms: claim.claimed_wall_ms,
         granted_wall_ms: claim.granted_wall_ms,
+        ..held_by(service, claim.session, claim.session_owner, &claim.value)
+    }
+}
+
+fn present_node(service: &Service, node: LockKey) -> RecordedHold {
+    let holder = held_by(service, SessionId(node.session_id), node.session_owner, node.value.as_bytes());
+    RecordedHold { name: node.key, token: node.token, granted_wall_ms: node.since_wall_ms, ..holder }
+}
+
+fn held_by(service: &Service, id: SessionId, session_owner: String, value: &[u8]) -> RecordedHold {
+    let (_, state) = service.member().replica.state();
+    let session = state.session_ref(id);
+    RecordedHold {
+        holder: description::holder(&session_owner, id, value),
+        session_id: id.0,
+        session_owner,
+        user: session.map(|session| session.principal().to_owned()).unwrap_or_default(),
+        ttl_ms: session.map_or(0, |session| session.ttl_ms),
         ..RecordedHold::default()
     }
+}
+
+fn has_tree(service: &Service) -> bool {
+    service.member().replica.read(&NodeCount) != Ok(0)
 }
 
 async fn gather(
@@ -83,56 +105,79 @@ async fn gather(
     mut search: HoldSearch,
     mut present: Vec<RecordedHold>,
 ) -> Result<LockHistoryResponse> {
-    search.visible = visible_names(service)?;
+    restrict(&mut search, service)?;
     let history = service.member().history.clone();
     let own_search = search.clone();
     let (own, others) = join(service.read_long(move || history.find(&own_search)), members.find_holds(&search)).await;
     let silent_members = others.iter().filter(|(_, found)| found.is_none()).map(|(id, _)| *id).collect();
     let mut parts: Vec<_> = others.into_iter().filter_map(|(_, found)| found).chain([own?]).collect();
     // A hold may have ended since the queue was read, and the rules may have changed.
-    present.retain(|hold| !parts.iter().flat_map(|part| &part.holds).any(|ended| ended.token == hold.token));
-    search.visible = visible_names(service)?;
+    let ended =
+        || parts.iter().chain(parts.iter().filter_map(|part| part.nodes.as_deref())).flat_map(|part| &part.holds);
+    present.retain(|hold| !ended().any(|ended| ended.token == hold.token && ended.name == hold.name));
+    restrict(&mut search, service)?;
     parts.push(LockRecords { holds: present, ..LockRecords::default() });
+    if !has_tree(service) {
+        parts.iter_mut().for_each(|part| part.nodes = None);
+    }
     Ok(LockHistoryResponse { silent_members, ..combine(&search, parts) })
 }
 
-fn visible_names(service: &Service) -> Result<Vec<NameRange>> {
+/// Restricts a search to what the caller may see.
+fn restrict(search: &mut HoldSearch, service: &Service) -> Result<()> {
+    let ranges =
+        |set: KeySet| set.spans().map(|span| span.edges()).map(|(start, end)| NameRange { start, end }).collect();
     let permissions = service.permissions()?;
-    Ok(permissions.see.spans().map(|span| span.edges()).map(|(start, end)| NameRange { start, end }).collect())
+    search.visible = ranges(permissions.see);
+    search.readable = ranges(permissions.read);
+    Ok(())
 }
 
 /// Makes one answer of several members' records.
-pub(super) fn combine(search: &HoldSearch, parts: Vec<LockRecords>) -> LockHistoryResponse {
+pub(super) fn combine(search: &HoldSearch, mut parts: Vec<LockRecords>) -> LockHistoryResponse {
     let Some(search) = Search::of(search) else { return LockHistoryResponse::default() };
-    let periods = |of: fn(&LockRecords) -> &[_]| {
-        let mut all = Periods::default();
-        for period in parts.iter().flat_map(of) {
-            all.add(*period);
-        }
-        all
-    };
-    let outages = periods(|part| &part.outages);
-    let overflows = periods(|part| &part.overflows);
-    let all_since = parts.iter().map(|part| part.all_since_wall_ms).filter(|since| *since > 0).min();
-    let mut seen = Coverage::default();
-    let mut holds = Vec::new();
-    for part in parts {
-        seen.add(part.seen);
-        holds.extend(part.holds);
+    let nodes: Vec<_> = parts.iter_mut().filter_map(|part| part.nodes.take()).map(|nodes| *nodes).collect();
+    let outages = periods(parts.iter().flat_map(|part| &part.outages));
+    let has_nodes = nodes.iter().any(|part| !part.holds.is_empty());
+    // A path with a leading slash is a lock's name too, unless it has had nodes.
+    let is_of_nodes =
+        search.node.is_some() && !nodes.is_empty() && (has_nodes || !search.wanted.name.starts_with(b"/"));
+    let mut extent = extent_of(&search, if is_of_nodes { &nodes } else { &parts });
+    if search.wanted.name.is_empty() {
+        let of_nodes = extent_of(&search, &nodes);
+        let is_cut = nodes.iter().filter_map(|part| part.forgotten).any(|forgotten| forgotten.last_revision > 0);
+        let dropped = Period { from_wall_ms: extent.lost_since_wall_ms, to_wall_ms: of_nodes.lost_since_wall_ms };
+        let dropped = Some(&dropped).filter(|period| is_cut && record::length_ms(period) > 0);
+        let overflows = periods(extent.overflows.iter().chain(&of_nodes.overflows).chain(dropped));
+        extent.overflows = overflows.since(search.wanted.since_wall_ms).collect();
     }
+    let mut holds = parts.into_iter().chain(nodes).flat_map(|part| part.holds).collect();
     search.select(&mut holds);
     let more = holds.len() == search.enough();
     holds.truncate(search.wanted.limit as usize);
     holds.iter_mut().for_each(|hold| record::explain(hold, &outages));
+    LockHistoryResponse { holds, more, outages: outages.since(search.wanted.since_wall_ms).collect(), ..extent }
+}
+
+/// Says for which times these records are complete.
+fn extent_of(search: &Search<'_>, parts: &[LockRecords]) -> LockHistoryResponse {
+    let all_since = parts.iter().map(|part| part.all_since_wall_ms).filter(|since| *since > 0).min();
+    let mut seen = Coverage::default();
+    parts.iter().for_each(|part| seen.add(part.seen.clone()));
     let since_wall_ms = search.wanted.since_wall_ms;
     LockHistoryResponse {
-        holds,
-        more,
-        outages: outages.since(since_wall_ms).collect(),
         lost_since_wall_ms: seen.since_wall_ms().unwrap_or_else(wall_ms),
         all_since_wall_ms: all_since.filter(|_| search.wants_all_ends()).unwrap_or(0),
         gaps: seen.gaps().filter(|gap| gap.to_wall_ms >= since_wall_ms).collect(),
-        overflows: overflows.since(since_wall_ms).collect(),
+        overflows: periods(parts.iter().flat_map(|part| &part.overflows)).since(since_wall_ms).collect(),
         ..LockHistoryResponse::default()
     }
+}
+
+fn periods<'a>(each: impl Iterator<Item = &'a Period>) -> Periods {
+    let mut all = Periods::default();
+    for period in each {
+        all.add(*period);
+    }
+    all
 }

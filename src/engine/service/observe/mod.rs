@@ -5,6 +5,7 @@ pub(crate) mod description;
 pub mod hold_times;
 pub(crate) mod keyset;
 pub mod lock_history;
+pub mod lock_keys;
 pub mod longest_waits;
 mod losses;
 pub mod timeline;

@@ -7,7 +7,7 @@ use ringfence_core::{Claim, ClaimView, OpenSession, Refusal, SessionId, query::O
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
-    Leaving, Service, ServiceError,
+    Leaving, Remark, Service, ServiceError,
     calls::writes::CloseSession,
     locks::{self, Until},
     watch::Signal,
@@ -46,13 +46,15 @@ pub struct ConnectionSession {
     renewed: Instant,
     /// If set, dropping this value lets the session expire instead of closing it.
     is_left_to_expire: bool,
+    /// Why this member gave the session up for its client, if it did.
+    gave_up: Option<&'static str>,
 }
 
 impl ConnectionSession {
     /// Wraps a session that is already open. `sent` is when the request that opened it was sent.
     pub fn new(service: &Service, id: SessionId, ttl_ms: u64, sent: Instant) -> Self {
         let ttl = Duration::from_millis(ttl_ms);
-        Self { service: service.clone(), id, ttl, renewed: sent, is_left_to_expire: false }
+        Self { service: service.clone(), id, ttl, renewed: sent, is_left_to_expire: false, gave_up: None }
     }
 
     /// Whether the last renewal is recent enough to tell the client of it. The client counts the
@@ -83,7 +85,10 @@ impl ConnectionSession {
                 // Retry while the lease lasts: a renewal usually fails because of a Raft election,
                 // which ends soon.
                 Ok(Err(_)) if Instant::now() + pause < end => sleep(pause).await,
-                _ => return Err(Loss::NotRenewed),
+                _ => {
+                    self.gave_up = Some("unrenewed");
+                    return Err(Loss::NotRenewed);
+                }
             }
         };
         Ok(())
@@ -96,9 +101,10 @@ impl Drop for ConnectionSession {
             return;
         }
         let (service, id) = (self.service.clone(), self.id);
+        let remark = self.gave_up.map(|cause| Remark::GaveUp(cause.to_owned()));
         ringfence_replica::spawn(async move {
             // If closing fails, the session expires by itself.
-            if let Err(error) = service.write(CloseSession(id), None).await {
+            if let Err(error) = service.write_with(CloseSession(id), remark).await {
                 tracing::debug!(%error, session = %id, "the session of a request wasn't closed");
             }
         });
@@ -216,6 +222,7 @@ impl Hold {
                 // Let the session expire instead of closing it: the client may still be working
                 // under the other locks of a set.
                 self.session.is_left_to_expire = self.claims.len() > 1;
+                self.session.gave_up = Some("revoked");
                 return Err(Loss::Revoked);
             }
         }

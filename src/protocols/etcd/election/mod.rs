@@ -27,6 +27,7 @@ use crate::{
 impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Reply<pb::CampaignResponse> {
         let service = self.service(&request)?;
+        let client = ringfence_listen::describe_caller(&request);
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
         // A candidate that campaigns again already has a claim. If the value has changed, update
         // the claim's value now, even if the candidate still waits.
@@ -39,7 +40,7 @@ impl election_server::Election for Frontend {
         }
         #[cfg(not(madsim))]
         service.note_election(&name);
-        let won = claim(&service, name.clone(), lease, value.clone()).await?;
+        let won = claim(&service, name.clone(), lease, value.clone(), client).await?;
         if won.value != value {
             proclaim(&service, &won.key, won.token, won.session, value).await?;
         }

@@ -18,7 +18,7 @@ use ringfence_core::{
     limits::{self, OWNER_BYTES_MAX},
 };
 use ringfence_listen::Line;
-use ringfence_service::{Freshness, Service};
+use ringfence_service::{Freshness, Remark, Service};
 use serde::Serialize;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_64;
@@ -160,6 +160,11 @@ impl Ask {
         let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();
         let space = OWNER_BYTES_MAX.saturating_sub(place.len());
         format!("{}{place}", &agent[..agent.floor_char_boundary(space)])
+    }
+
+    /// Returns the cause for which the client gave its lock up, if it names one.
+    pub fn gave_up(&self) -> Option<Remark> {
+        Remark::gave_up(self.headers.get(ringfence_proto::GAVE_UP)?.as_bytes())
     }
 
     /// Logs an operator's action and its reason.

@@ -116,7 +116,7 @@ async fn acquire(mut ask: Ask) -> Answer {
 async fn release(ask: Ask) -> Answer {
     let session = ask.params.session(&SESSION).ok_or_else(Problem::unexpected)?;
     let which = ask.params.number(&TOKEN).map_or_else(|| Which::Suffix(bytes::Bytes::new()), Which::Token);
-    match ask.service.write(Release(ask.name.clone(), session, which), None).await {
+    match ask.service.write_with(Release(ask.name.clone(), session, which), ask.gave_up()).await {
         Err(ServiceError::Refused(Refusal::TokenStale { token })) => Err(not_held(&ask, session, token).await),
         released => done(&Claim::from(&released?)),
     }
@@ -136,12 +136,17 @@ async fn not_held(ask: &Ask, session: SessionId, token: u64) -> Problem {
     Problem { detail, ..refusal.into() }
 }
 
-async fn force_release(ask: Ask) -> Answer {
-    let token = ask.params.number(&TOKEN).ok_or_else(Problem::unexpected)?;
+/// Returns as much of an operator's reason as the history keeps.
+pub fn reason(ask: &Ask) -> String {
     let mut reason = String::from_utf8_lossy(&ask.params.text(&REASON).unwrap_or_default()).trim().to_owned();
     reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+    reason
+}
+
+async fn force_release(ask: Ask) -> Answer {
+    let token = ask.params.number(&TOKEN).ok_or_else(Problem::unexpected)?;
     let release = |reason| ask.service.write(ForceRelease(ask.name.clone(), token, reason), None);
-    let released = match release(reason).await {
+    let released = match release(reason(&ask)).await {
         // Until all members are upgraded, the log can't carry a reason, so release without one.
         Err(ServiceError::Refused(Refusal::LevelTooLow { .. })) => release(String::new()).await?,
         released => released?,

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use ringfence_core::{SessionId, query::Sessions as Page};
 use ringfence_input::values;
-use ringfence_service::writes::CloseSession;
+use ringfence_service::Remark;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use super::{
     Answer, Ask, Route,
     ask::{LIMIT, MIN_REVISION, PAGE_MAX, STALE, done},
     hold::{self, OWNER, TTL},
-    locks::REASON,
+    locks::{REASON, reason},
     params::{Kind, Param},
     route::Gives,
 };
@@ -21,6 +21,8 @@ use crate::{
 };
 
 const AFTER: Param = Param::new("after", "Only sessions with a greater id.", Kind::Session);
+const FORCE: Param =
+    Param::new("force", "The session is another client's, so the history shows its locks as lost.", Kind::Flag);
 
 pub const ROUTES: &[Route] = &[
     Route::new(Method::GET, "/v1/sessions", Gives::json::<Sessions>(), |ask| Box::pin(list(ask)))
@@ -36,7 +38,7 @@ pub const ROUTES: &[Route] = &[
         .about("Renews a session for its whole TTL."),
     Route::new(Method::DELETE, "/v1/sessions/{session}", Gives::json::<Closed>(), |ask| Box::pin(close(ask)))
         .about("Closes a session, with all keys and claims that are bound to it.")
-        .params(&[&REASON]),
+        .params(&[&FORCE, &REASON]),
 ];
 
 /// A page of sessions.
@@ -102,7 +104,8 @@ async fn renew(ask: Ask) -> Answer {
 
 async fn close(ask: Ask) -> Answer {
     let id = named(&ask)?;
-    let deleted = ask.service.write(CloseSession(id), None).await.map_err(Problem::of_subject)?;
+    let remark = if ask.params.flag(&FORCE) { Some(Remark::Forced(reason(&ask))) } else { ask.gave_up() };
+    let deleted = ask.service.close_session(id, remark).await.map_err(Problem::of_subject)?;
     ask.note("a session was closed", &id.to_string(), ask.params.text(&REASON));
     done(&Closed { session: id.to_string(), deleted })
 }

@@ -29,8 +29,8 @@ struct RecentEvent {
     wall_ms: u64,
     /// The kind of event. For members: `leader`, `member_down`, `member_stopped`, `member_up`,
     /// `member_restarted`, `member_added` or `member_removed`. For locks: `forced`, `removed` (a
-    /// waiter was removed by force), `expired`, `closed` (by another user) or `interrupted`
-    /// (released after a long outage). For the cluster: `outage`.
+    /// waiter was removed by force), `expired`, `gave_up`, `closed` (by an operator) or
+    /// `interrupted` (released after a long outage). For the cluster: `outage`.
     kind: &'static str,
     /// The event in words.
     text: String,
@@ -111,11 +111,12 @@ fn of_lock(hold: &RecordedHold) -> RecentEvent {
     let name = String::from_utf8_lossy(&hold.name);
     let client = &hold.holder;
     let is_waiter = hold.granted_wall_ms == 0;
-    let by = unless_empty(&hold.by).filter(|_| hold.lost || is_waiter);
+    let by = unless_empty(&hold.by).filter(|_| (hold.lost && hold.ended != "gave_up") || is_waiter);
     let actor = by.as_deref().unwrap_or("An operator");
     let (kind, text) = match hold.ended.as_str() {
         _ if is_waiter => ("removed", format!("{actor} removed {client} from the queue of {name}")),
         "expired" => ("expired", format!("{client} lost {name}: {}", cause(hold))),
+        "gave_up" => ("gave_up", format!("{client} lost {name}: {}", cause(hold))),
         _ if !hold.lost => {
             let seconds = hold.outage.as_ref().map_or(0, length_s);
             ("interrupted", format!("{client} may have lost {name} in an outage of {seconds} s"))

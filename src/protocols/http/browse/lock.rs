@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringfence_core::{ClaimView, Mode, SessionId, query::QueueAnswer};
-use ringfence_proto::v1::{LockHistoryResponse, RecordedHold};
+use ringfence_proto::v1::{LockHistoryResponse, LockKey, RecordedHold};
 use ringfence_service::{
     ServiceError,
     history::Hold,
+    lock_history::is_node,
+    lock_keys,
     visible::{Bond, Visible},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{client::Client, search::preview, timeline::Outage};
-use crate::shapes::{Name, mode_name};
+use crate::shapes::{KeyName, Name, mode_name};
 
 /// How many bytes of a claim's value are shown and searched.
 pub const NOTE_BYTES: usize = 200;
@@ -112,6 +114,39 @@ pub struct LockDetails {
     outages: Vec<Outage>,
     /// The last 100 waits that ended without the lock, newest first.
     gave_up: Vec<PastWait>,
+    /// ZooKeeper's ephemeral nodes or Redis' keys under this name, oldest first.
+    keys: Vec<HeldKey>,
+    /// The number of such keys, including those beyond the limit.
+    key_count: u64,
+    /// Whether the caller may not read all such keys.
+    keys_partial: bool,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct HeldKey {
+    #[serde(flatten)]
+    key: KeyName,
+    /// The start of the value; empty if it isn't text.
+    note: String,
+    token: u64,
+    since_wall_ms: u64,
+    /// The time until the key or its session expires; null if it never does.
+    remaining_ms: Option<u64>,
+    /// The node's owner; null for a Redis key.
+    client: Option<Client>,
+}
+
+impl From<LockKey> for HeldKey {
+    fn from(key: LockKey) -> Self {
+        Self {
+            key: key.key[..].into(),
+            note: key.value,
+            token: key.token,
+            since_wall_ms: key.since_wall_ms,
+            remaining_ms: (key.remaining_ms > 0).then_some(key.remaining_ms),
+            client: (key.session_id != 0).then(|| Client::new(SessionId(key.session_id), &key.session_owner)),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -138,10 +173,14 @@ struct PastHold {
     claimed_wall_ms: u64,
     from_wall_ms: u64,
     to_wall_ms: u64,
-    /// How the hold ended: `released`, `forced`, `expired`, or `closed` (its session was closed).
+    /// How the hold ended: `released`, `forced`, `expired`, `gave_up`, or `closed` (its session).
     ended: String,
-    /// Whether the holder lost the lock, instead of giving it up.
+    /// Whether the holder lost the lock, instead of releasing it.
     lost: bool,
+    /// The holder in words, with its value.
+    holder: String,
+    /// The ZooKeeper node; null for a claim.
+    node: Option<KeyName>,
     /// The end in words.
     explanation: String,
     /// The user who ended the hold, unless the holder released it.
@@ -164,8 +203,12 @@ impl LockDetails {
             lease: *leases.entry(claim.session).or_insert_with(|| lease(visible, claim.session)),
         };
         let wait = |wait: &Hold<_>| PastWait { claimed_wall_ms: wait.claimed_wall_ms, to_wall_ms: wait.ended_wall_ms };
+        let found = lock_keys::find(visible, name, limit);
         Ok(Self {
             head: LockHead::new(visible, name, &queue),
+            keys: found.keys.into_iter().map(HeldKey::from).collect(),
+            key_count: found.count,
+            keys_partial: found.partial,
             holders: queue.owners.iter().map(holder).collect(),
             waiters: queue.waiters.iter().map(ClaimRow::from).collect(),
             usual_hold_ms: past.usual_hold_ms(),
@@ -204,6 +247,8 @@ fn past_hold(hold: &RecordedHold) -> PastHold {
         to_wall_ms: hold.ended_wall_ms,
         ended: if is_release { "released" } else { &hold.ended }.to_owned(),
         lost: hold.lost,
+        holder: hold.holder.clone(),
+        node: is_node(hold).then(|| hold.name[..].into()),
         explanation: hold.explanation.clone(),
         by: unless_empty(&hold.by).filter(|_| hold.lost || !is_release),
         reason: unless_empty(&hold.reason),

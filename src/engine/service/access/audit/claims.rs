@@ -116,8 +116,9 @@ impl Tracker {
             self.waiting.remove(&(claim.token, claim.key.clone()));
             let (kind, why) = names(&hold);
             let by = hold.was_ended_by_another().then(|| String::from_utf8_lossy(hold.by).into_owned());
-            events.push(Event { by, ..event(kind, Some(why), claim, &self.principals) });
+            events.push(Event { by, what: remark(&hold), ..event(kind, Some(why), claim, &self.principals) });
         }
+        events.extend(lost_sessions(entry, outcome));
         for session in closed.iter().chain(&outcome.expired) {
             self.principals.remove(session);
         }
@@ -175,6 +176,32 @@ struct Effects {
     closed: BTreeSet<SessionId>,
 }
 
+/// Returns one event for each ZooKeeper session that lost its nodes.
+fn lost_sessions(entry: &Entry, outcome: &Outcome) -> Vec<Event> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let mut last = None;
+    let firsts = ended::nodes(entry, outcome).filter(|node| last.replace(node.session) != Some(node.session));
+    let event = |node: Hold<&[u8]>| Event {
+        wall_ms: entry.wall_ms,
+        event: "session.lost",
+        principal: Some(text(node.user)),
+        by: (!node.by.is_empty()).then(|| text(node.by)),
+        session: Some(node.session),
+        revision: Some(node.revision),
+        name: Some(format!("{:.200}", text(node.name))),
+        what: remark(&node),
+        why: Some(names(&node).1),
+        ..Event::default()
+    };
+    firsts.filter(Hold::is_lost).map(event).collect()
+}
+
+/// The reason for a forced release is in its own event, `lock.forced`.
+fn remark(hold: &Hold<&[u8]>) -> Option<String> {
+    let has_one = hold.ending != Ending::Forced && !hold.reason.is_empty();
+    has_one.then(|| String::from_utf8_lossy(hold.reason).into_owned())
+}
+
 /// Returns the `event` and the `why` of an ended claim. Operators' tools read these names.
 fn names(hold: &Hold<&[u8]>) -> (&'static str, &'static str) {
     let (kind, why) = match hold.ending {
@@ -182,7 +209,8 @@ fn names(hold: &Hold<&[u8]>) -> (&'static str, &'static str) {
         Ending::Deleted => ("lock.lost", "deleted"),
         Ending::Forced => ("lock.lost", "forced"),
         Ending::Expired => ("lock.lost", "expired"),
-        Ending::Closed => ("lock.lost", "closed"),
+        Ending::Closed | Ending::ClosedByForce => ("lock.lost", "closed"),
+        Ending::GaveUp => ("lock.lost", "gave_up"),
     };
     (if hold.granted_wall_ms.is_some() { kind } else { "lock.withdrawn" }, why)
 }

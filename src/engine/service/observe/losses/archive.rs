@@ -14,9 +14,11 @@ use super::{
     search::Search,
 };
 
-/// Maximum memory of the expired holds, and again of the others: about 20 000 holds each. Beyond
-/// it, the oldest are dropped.
+/// Maximum memory of the expired and given-up holds, and again of the others: about 20 000 holds
+/// each. Beyond it, the oldest are dropped.
 pub const SHELF_BYTES_MAX: usize = 8 << 20;
+/// The same for an archive of ZooKeeper's nodes. With more, version 0.5.0 might not read the file.
+pub const NODE_SHELF_BYTES_MAX: usize = 3 << 20;
 /// If more holds than this wait for a slow disk, the file is written anew instead.
 const UNSAVED_MAX: usize = 20_000;
 
@@ -66,13 +68,16 @@ impl Archive {
 
     /// Returns whether the hold is new.
     fn add_hold(&mut self, hold: &RecordedHold) -> bool {
-        let shelf = if hold.ended == "expired" { &mut self.expired } else { &mut self.others };
-        if shelf.holds.insert(record::key(hold), Box::new(hold.clone())).is_some() {
+        let is_frequent = matches!(hold.ended.as_str(), "expired" | record::GAVE_UP);
+        let bytes_max = if record::is_node(hold) { NODE_SHELF_BYTES_MAX } else { SHELF_BYTES_MAX };
+        let shelf = if is_frequent { &mut self.expired } else { &mut self.others };
+        shelf.bytes += weight(hold);
+        if let Some(known) = shelf.holds.insert(record::key(hold), Box::new(hold.clone())) {
+            shelf.bytes -= weight(&known);
             return false;
         }
-        shelf.bytes += weight(hold);
         let mut dropped = None;
-        while shelf.bytes > SHELF_BYTES_MAX
+        while shelf.bytes > bytes_max
             && let Some((_, oldest)) = shelf.holds.pop_first()
         {
             shelf.bytes = shelf.bytes.saturating_sub(weight(&oldest));
@@ -103,7 +108,7 @@ impl Archive {
     pub fn take_all(&mut self) -> LockRecords {
         self.unsaved = Some(LockRecords::default());
         let holds = self.expired.holds.values().chain(self.others.holds.values()).map(Box::as_ref);
-        LockRecords { forgotten: Some(self.forgotten), ..self.with(holds.cloned().collect()) }
+        self.with(holds.cloned().collect())
     }
 
     /// Returns the records to append to the file, or `None` if it must be written anew.
@@ -118,6 +123,7 @@ impl Archive {
             outages: self.outages.since(0).collect(),
             overflows: self.overflows.since(0).collect(),
             seen: self.seen.after(&self.forgotten),
+            forgotten: Some(self.forgotten),
             ..LockRecords::default()
         }
     }

@@ -18,14 +18,14 @@ use prost::Message as _;
 use ringfence_proto::peer::LockRecords;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::archive::SHELF_BYTES_MAX;
+use super::archive::{NODE_SHELF_BYTES_MAX, SHELF_BYTES_MAX};
 
 /// The name is hidden, so that restores and earlier releases accept the directory.
 pub const NAME: &str = ".lock-history";
 const MAGIC: &[u8] = b"ringfence lock history 1\n";
 /// After this many appended bytes, the file is written anew, without the dropped holds.
 const APPENDED_BYTES_MAX: usize = 4 << 20;
-const READ_BYTES_MAX: usize = 2 * (SHELF_BYTES_MAX + APPENDED_BYTES_MAX);
+const READ_BYTES_MAX: usize = 2 * (SHELF_BYTES_MAX + NODE_SHELF_BYTES_MAX + APPENDED_BYTES_MAX);
 
 /// The content of an earlier process's file.
 pub struct Stored {
@@ -98,6 +98,7 @@ impl Writer {
 /// Whether the records say more than how far the member has followed the log.
 pub fn has_incidents(records: &LockRecords) -> bool {
     !(records.holds.is_empty() && records.outages.is_empty() && records.overflows.is_empty())
+        || records.nodes.as_deref().is_some_and(has_incidents)
 }
 
 fn write_frame(file: &mut File, records: &LockRecords) -> io::Result<usize> {

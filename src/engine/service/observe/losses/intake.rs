@@ -1,7 +1,7 @@
 //! Collects the losses of applied entries, until a background task or a search takes them.
 
-use ringfence_core::Revision;
-use ringfence_metrics::{LOCKS_LOST, LOSS_CAUSES};
+use ringfence_core::{Revision, SessionId};
+use ringfence_metrics::{LOCKS_LOST, LOSS_CAUSES, ZOOKEEPER_SESSIONS_LOST};
 use ringfence_proto::{
     peer::{LockRecords, Stretch},
     v1::{Period, RecordedHold},
@@ -15,6 +15,10 @@ use crate::ended::{Ending, Hold};
 pub const KEPT_PER_MINUTE: usize = 5000;
 /// Maximum losses of one cause that are logged in one minute. The log counts the rest.
 pub const LOGGED_PER_MINUTE: usize = 30;
+/// Maximum nodes of one ZooKeeper session that are kept, so that it hides no other session.
+pub const NODES_KEPT: usize = 1000;
+/// Maximum nodes of one session that its line in the log names.
+const NODES_LOGGED: usize = 5;
 
 #[derive(Default)]
 pub struct Intake {
@@ -26,6 +30,8 @@ pub struct Intake {
     /// The entries since the last snapshot that was installed.
     seen: Option<Stretch>,
     minute: Minute,
+    /// The session of the last lost node, and how many nodes it has lost.
+    session: Option<(SessionId, usize)>,
     pub to_log: Vec<RecordedHold>,
     pub not_logged: u64,
 }
@@ -36,6 +42,7 @@ struct Minute {
     number: u64,
     losses: [usize; LOSS_CAUSES.len()],
     overflow: Option<Period>,
+    sessions: [usize; LOSS_CAUSES.len()],
 }
 
 impl Intake {
@@ -63,24 +70,12 @@ impl Intake {
         if !hold.is_lost() && hold.ending != Ending::Forced {
             return;
         }
-        let cause = match hold.ending {
-            Ending::Expired => 0,
-            Ending::Forced | Ending::Released | Ending::Deleted => 1,
-            Ending::Closed => 2,
-        };
-        self.minute.losses[cause] += 1;
-        let number = self.minute.losses[cause];
-        if number <= KEPT_PER_MINUTE {
-            self.records.holds.push(record::of(hold));
-        } else {
-            let first = Period { from_wall_ms: hold.ended_wall_ms, to_wall_ms: 0 };
-            self.minute.overflow.get_or_insert(first).to_wall_ms = hold.ended_wall_ms;
-        }
+        let number = self.keep(hold);
         if !hold.is_lost() || hold.ended_wall_ms < self.started_wall_ms {
             return;
         }
         if leader == self.member {
-            LOCKS_LOST[cause].add_one();
+            LOCKS_LOST[cause(hold)].add_one();
         }
         if number <= LOGGED_PER_MINUTE {
             self.to_log.push(record::of(hold));
@@ -89,11 +84,66 @@ impl Intake {
         }
     }
 
+    /// Keeps a node that was lost with its session. The log and the metric count sessions.
+    pub fn node_ended(&mut self, node: &Hold<&[u8]>, leader: u64) {
+        if !node.is_lost() {
+            return;
+        }
+        let earlier = self.session.filter(|(id, _)| *id == node.session).map_or(0, |(_, nodes)| nodes);
+        self.session = Some((node.session, earlier + 1));
+        if earlier < NODES_KEPT {
+            self.keep(node);
+        } else {
+            self.overflow(node);
+        }
+        if node.ended_wall_ms < self.started_wall_ms {
+            return;
+        }
+        let is_first = earlier == 0;
+        if is_first && leader == self.member {
+            ZOOKEEPER_SESSIONS_LOST.add_one();
+        }
+        let sessions = &mut self.minute.sessions[cause(node)];
+        *sessions += usize::from(is_first);
+        if *sessions > LOGGED_PER_MINUTE {
+            self.not_logged += u64::from(is_first);
+        } else if earlier < NODES_LOGGED {
+            self.to_log.push(record::of(node));
+        }
+    }
+
+    /// Keeps a loss unless its minute is full. Returns its number among those of the same cause.
+    fn keep(&mut self, hold: &Hold<&[u8]>) -> usize {
+        self.minute.losses[cause(hold)] += 1;
+        let number = self.minute.losses[cause(hold)];
+        if number <= KEPT_PER_MINUTE {
+            self.records.holds.push(record::of(hold));
+        } else {
+            self.overflow(hold);
+        }
+        number
+    }
+
+    fn overflow(&mut self, hold: &Hold<&[u8]>) {
+        let first = Period { from_wall_ms: hold.ended_wall_ms, to_wall_ms: 0 };
+        self.minute.overflow.get_or_insert(first).to_wall_ms = hold.ended_wall_ms;
+    }
+
     /// Takes the new losses, with the part of the log that they come from.
     pub fn take(&mut self) -> LockRecords {
         let mut records = std::mem::take(&mut self.records);
         records.seen.extend(self.seen);
         records.overflows.extend(self.minute.overflow);
         records
+    }
+}
+
+/// Returns an index into [`LOSS_CAUSES`].
+fn cause(hold: &Hold<&[u8]>) -> usize {
+    match hold.ending {
+        Ending::Expired => 0,
+        Ending::Forced | Ending::Released | Ending::Deleted => 1,
+        Ending::Closed | Ending::ClosedByForce => 2,
+        Ending::GaveUp => 3,
     }
 }

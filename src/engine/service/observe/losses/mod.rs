@@ -8,6 +8,8 @@
 //! - `record` converts a hold, and explains its end in words.
 //! - `search` selects the holds for one answer.
 //!
+//! ZooKeeper's nodes have an intake and an archive of their own, so they push out no lost lock.
+//!
 //! Adding a record twice changes nothing. So the file, a replayed log and other members' answers
 //! may overlap freely.
 

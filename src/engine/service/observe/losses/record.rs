@@ -1,15 +1,15 @@
 //! Converts an ended claim to its message, and explains its end. The words say only what the
-//! cluster observed.
+//! cluster observed, or the holder reported.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringfence_core::{Revision, SessionId, Token};
+use ringfence_core::{Revision, SessionId, Token, tree::path_of};
 use ringfence_proto::v1::{Period, RecordedHold};
 
 use crate::{
     ended::{Ending, Hold},
-    observe::description::Described,
+    observe::description,
 };
 
 /// A member notices an outage about an election timeout after it began.
@@ -19,11 +19,18 @@ const RECONNECT_MS: u64 = 5000;
 /// A hold that ends later than this after an outage isn't related to it, whatever its TTL.
 pub const AFTERMATH_MS_MAX: u64 = 120_000;
 
+pub const GAVE_UP: &str = "gave_up";
+
 /// Identifies a hold on every member, and sorts holds by their ends. The present ones come last.
 pub type Key = (Revision, Token, Bytes);
 
 pub fn key(hold: &RecordedHold) -> Key {
     (if hold.ended.is_empty() { Revision::MAX } else { hold.revision }, hold.token, hold.name.clone())
+}
+
+/// Whether the record is that of a ZooKeeper node, and not of a claim.
+pub fn is_node(hold: &RecordedHold) -> bool {
+    hold.claimed_wall_ms == 0 && path_of(&hold.name).is_some()
 }
 
 pub fn of(hold: &Hold<&[u8]>) -> RecordedHold {
@@ -33,7 +40,8 @@ pub fn of(hold: &Hold<&[u8]>) -> RecordedHold {
         Ending::Deleted => "deleted",
         Ending::Forced => "forced",
         Ending::Expired => "expired",
-        Ending::Closed => "closed",
+        Ending::Closed | Ending::ClosedByForce => "closed",
+        Ending::GaveUp => GAVE_UP,
     };
     RecordedHold {
         name: Bytes::copy_from_slice(hold.name),
@@ -48,7 +56,9 @@ pub fn of(hold: &Hold<&[u8]>) -> RecordedHold {
         revision: hold.revision,
         ended: ended.to_owned(),
         lost: hold.is_lost(),
-        by: text(hold.by),
+        // Version 0.5.0 says "`by` released it" of an unknown ending, or blames an operator.
+        by: text(if hold.ending == Ending::GaveUp { b"its holder" } else { hold.by }),
+        holder: description::holder(&text(hold.owner), hold.session, hold.value),
         reason: text(hold.reason),
         ..RecordedHold::default()
     }
@@ -114,10 +124,17 @@ pub fn outlasts_lease(outage: &Period, ttl_ms: u64) -> bool {
 /// Fills in the fields that aren't stored: the outage beside the hold, and the words.
 pub fn explain(hold: &mut RecordedHold, outages: &Periods) {
     hold.outage = outages.outage_near(hold.granted_wall_ms, hold.ended_wall_ms, hold.ttl_ms);
-    hold.holder = Described::parse(&hold.session_owner).in_words(SessionId(hold.session_id));
+    if hold.holder.is_empty() {
+        hold.holder = description::holder(&hold.session_owner, SessionId(hold.session_id), &[]);
+    }
+    if hold.ended == GAVE_UP {
+        hold.by.clone_from(&hold.user);
+    }
     hold.explanation = match hold.outage.filter(|outage| outlasts_lease(outage, hold.ttl_ms)) {
+        _ if hold.ended.is_empty() && is_node(hold) => "owns the node".to_owned(),
         _ if hold.ended.is_empty() => "holds it".to_owned(),
         _ if hold.lost => format!("lost: {}", cause(hold)),
+        _ if is_node(hold) => "its client closed the session".to_owned(),
         Some(outage) => format!("perhaps lost: released {}, with a TTL of {}", after(&outage), seconds(hold.ttl_ms)),
         None => "released".to_owned(),
     };
@@ -130,15 +147,21 @@ fn after(outage: &Period) -> String {
 /// Says why a hold was lost.
 pub fn cause(hold: &RecordedHold) -> String {
     let actor = if hold.by.is_empty() { "an operator" } else { &hold.by };
-    match hold.ended.as_str() {
-        "expired" => {
-            let outage = hold.outage.map(|outage| format!(", {}", after(&outage)));
-            format!("no renewal arrived for {}{}", seconds(hold.ttl_ms), outage.unwrap_or_default())
+    let outage = hold.outage.map(|outage| format!(", {}", after(&outage))).unwrap_or_default();
+    let reason = if hold.reason.is_empty() { String::new() } else { format!(" (\"{}\")", hold.reason) };
+    let ttl = seconds(hold.ttl_ms);
+    match (hold.ended.as_str(), hold.reason.as_str()) {
+        ("expired", _) if is_node(hold) => format!("its session expired, with a timeout of {ttl}{outage}"),
+        ("expired", _) => format!("no renewal arrived for {ttl}{outage}"),
+        (GAVE_UP, "unrenewed") => {
+            format!("the holder gave up, with no renewal confirmed within its TTL of {ttl}{outage}")
         }
-        "closed" => format!("{actor} closed its session"),
-        "deleted" => format!("{actor} deleted its key"),
-        _ if hold.reason.is_empty() => format!("{actor} released it"),
-        _ => format!("{actor} released it (\"{}\")", hold.reason),
+        (GAVE_UP, "max-hold") => "the holder gave up at its longest hold".to_owned(),
+        (GAVE_UP, "stale-token") => "the holder gave up, because a resource had seen a higher token".to_owned(),
+        (GAVE_UP, _) => format!("the holder gave up{reason}{outage}"),
+        ("closed", _) => format!("{actor} closed its session{reason}"),
+        ("deleted", _) => format!("{actor} deleted its key"),
+        _ => format!("{actor} released it{reason}"),
     }
 }
 

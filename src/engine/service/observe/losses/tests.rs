@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, sync::Arc};
 
-use ringfence_core::{Claim, Command, Entry, SessionId};
+use ringfence_core::{Claim, Command, Entry, SessionId, query::Stats};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange, Stretch},
     v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold},
@@ -12,10 +12,10 @@ use ringfence_replica::Replica;
 use super::{
     archive::{Archive, SHELF_BYTES_MAX},
     file::NAME,
-    intake::{Intake, KEPT_PER_MINUTE, LOGGED_PER_MINUTE},
+    intake::{Intake, KEPT_PER_MINUTE, LOGGED_PER_MINUTE, NODES_KEPT},
 };
 use crate::{
-    ended,
+    Remark, ended,
     fake::{close, entry, open},
     observe::{
         lock_history::combine,
@@ -56,7 +56,12 @@ fn take(id: u64, ttl_ms: u64) -> [Command; 2] {
 }
 
 fn ask(members: &[&Member], wanted: LockHistoryRequest) -> LockHistoryResponse {
-    let search = HoldSearch { wanted: Some(wanted), visible: vec![NameRange::default()], with_waiters: false };
+    let search = HoldSearch {
+        wanted: Some(wanted),
+        visible: vec![NameRange::default()],
+        with_waiters: false,
+        readable: vec![NameRange::default()],
+    };
     combine(&search, members.iter().map(|member| member.history.find(&search)).collect())
 }
 
@@ -173,11 +178,44 @@ fn a_full_archive_drops_the_oldest_expiries_and_begins_later() {
         reason: "x".repeat(SHELF_BYTES_MAX / 3),
         ..RecordedHold::default()
     };
-    let holds = vec![hold(1, "forced"), hold(2, "expired"), hold(3, "expired"), hold(4, "expired")];
+    let holds = vec![hold(1, "forced"), hold(2, "expired"), hold(3, "gave_up"), hold(4, "expired")];
     let seen = vec![Stretch { after_revision: 0, last_revision: 4, from_wall_ms: 1, to_wall_ms: 40 }];
     let mut archive = Archive::default();
     archive.add(LockRecords { holds, seen, ..LockRecords::default() });
     let kept = archive.take_all();
     assert_eq!(kept.holds.iter().map(|hold| hold.revision).collect::<Vec<_>>(), [3, 4, 1]);
     assert_eq!(kept.seen, [Stretch { after_revision: 2, last_revision: 4, from_wall_ms: 21, to_wall_ms: 40 }]);
+}
+
+#[test]
+fn a_remark_changes_no_hash_and_an_answer_prefers_the_member_that_knows_it() {
+    let [older, newer] = [None, Remark::gave_up(b"unrenewed")].map(|remark| {
+        let member = Member::start(None, 7);
+        member.apply(1000, take(1, 9000));
+        let mut closing = entry(2000, [close(1)]);
+        closing.requests.extend(remark.and_then(|remark| remark.after(&close(1))));
+        member.replica.apply(3, Some(&closing));
+        member
+    });
+    assert_eq!(older.replica.read(&Stats).unwrap().hash, newer.replica.read(&Stats).unwrap().hash);
+    for members in [[&older, &newer], [&newer, &older]] {
+        let answer = ask(&members, LockHistoryRequest { name: "l1".into(), limit: 9, ..LockHistoryRequest::default() });
+        let [hold] = &answer.holds[..] else { panic!("{answer:?}") };
+        assert_eq!((hold.lost, &*hold.ended, &*hold.reason, &*hold.by), (true, "gave_up", "unrenewed", ""));
+    }
+}
+
+#[test]
+fn a_huge_session_hides_no_other_and_counts_once() {
+    let member = Member::start(None, 7);
+    member.apply(1000, take(1, 1000));
+    let tick = Entry { clock_ms: 3000, wall_ms: 3000, requests: Vec::new() };
+    let outcome = member.replica.apply(3, Some(&tick));
+    let node = ended::holds(&tick, &outcome).next().unwrap();
+    let mut intake = Intake::default();
+    (0..2 * KEPT_PER_MINUTE).for_each(|_| intake.node_ended(&node, 1));
+    intake.node_ended(&ended::Hold { session: SessionId(2), ..node }, 1);
+    let records = intake.take();
+    assert_eq!((records.holds.len(), records.overflows.len()), (NODES_KEPT + 1, 1));
+    assert_eq!((intake.to_log.last().unwrap().session_id, intake.not_logged), (2, 0));
 }

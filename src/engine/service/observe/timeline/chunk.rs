@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::ended::Hold;
 
 const RECORDS: usize = 512;
-/// Maximum bytes of names, owners and reasons in a chunk.
+/// Maximum bytes of names, owners, reasons and values in a chunk.
 const TEXT_BYTES: usize = 32 << 10;
 
 /// The start and end offsets of a text in its chunk.
@@ -24,7 +24,8 @@ impl Chunk {
     /// Adds a hold. If the hold doesn't fit, replaces `self` with a new chunk for it, and returns
     /// the old, full chunk.
     pub fn push(&mut self, hold: &Hold<&[u8]>) -> Option<Self> {
-        let bytes = hold.name.len() + hold.owner.len() + hold.user.len() + hold.by.len() + hold.reason.len();
+        let bytes: usize =
+            [hold.name, hold.owner, hold.user, hold.by, hold.reason, hold.value].map(<[u8]>::len).iter().sum();
         let is_full = self.records.len() == RECORDS || self.text.len() + bytes > TEXT_BYTES;
         let empty = || Self { records: Vec::with_capacity(RECORDS), text: Vec::with_capacity(TEXT_BYTES) };
         let full = is_full.then(|| std::mem::replace(self, empty()));

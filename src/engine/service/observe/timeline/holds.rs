@@ -30,12 +30,16 @@ pub(super) const CHUNKS_MAX: usize = 200;
 /// few times.
 const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
 
-/// Records every claim that ends.
+/// Maximum number of chunks of ZooKeeper's nodes. Their names rarely repeat, so they aren't pruned.
+const NODE_CHUNKS_MAX: usize = 20;
+
+/// Records every claim that ends, or else every node that ends with its session.
 #[derive(Default)]
 pub(crate) struct Holds(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
+    is_of_nodes: bool,
     /// The full chunks, oldest first.
     full: VecDeque<Arc<Chunk>>,
     open: Chunk,
@@ -57,9 +61,16 @@ impl Observer for Holds {
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
         log.losses.applied(entry.wall_ms, outcome.revision);
-        for hold in ended::holds(entry, outcome) {
-            log.push(&hold);
-            log.losses.ended(&hold, leader);
+        if log.is_of_nodes {
+            for node in ended::nodes(entry, outcome) {
+                log.push(&node);
+                log.losses.node_ended(&node, leader);
+            }
+        } else {
+            for hold in ended::holds(entry, outcome) {
+                log.push(&hold);
+                log.losses.ended(&hold, leader);
+            }
         }
     }
 
@@ -80,13 +91,18 @@ impl Log {
     }
 
     fn trim(&mut self) {
-        for dropped in self.full.drain(..self.full.len().saturating_sub(CHUNKS_MAX)) {
+        let chunks_max = if self.is_of_nodes { NODE_CHUNKS_MAX } else { CHUNKS_MAX };
+        for dropped in self.full.drain(..self.full.len().saturating_sub(chunks_max)) {
             self.since_wall_ms = self.since_wall_ms.map(|since_ms| since_ms.max(dropped.last_wall_ms()));
         }
     }
 }
 
 impl Holds {
+    pub(super) fn of_nodes() -> Self {
+        Self(Mutex::new(Log { is_of_nodes: true, ..Log::default() }))
+    }
+
     /// Gives access to the new losses. No entry is applied meanwhile.
     pub(super) fn losses<T>(&self, access: impl FnOnce(&mut Intake) -> T) -> T {
         access(&mut self.0.lock().losses)
@@ -151,7 +167,7 @@ fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
 
 pub(crate) struct HoldsSnapshot {
     pub(super) chunks: Vec<Arc<Chunk>>,
-    since_wall_ms: u64,
+    pub(super) since_wall_ms: u64,
 }
 
 #[derive(Debug, Default)]

@@ -17,6 +17,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Incidents {
     pub archive: Archive,
+    /// ZooKeeper's nodes that were lost with their sessions.
+    pub nodes: Archive,
     /// The file's content, until the member knows whether it belongs to this cluster.
     pub stored: Option<Stored>,
     /// The holds that ended before this time have been compared with the outages.
@@ -26,14 +28,16 @@ pub(super) struct Incidents {
 }
 
 impl Incidents {
-    pub fn settle(&mut self, instance: u64, holds: &Holds, outages: &Mutex<Periods>) {
+    pub fn settle(&mut self, instance: u64, holds: &Holds, nodes: &Holds, outages: &Mutex<Periods>) {
         let stored = self.stored.take_if(|_| instance != 0).filter(|stored| stored.instance == instance);
         for mut records in stored.into_iter().flat_map(|stored| stored.records) {
             for outage in records.outages.drain(..) {
                 outages.lock().add(outage);
             }
+            self.nodes.add(*records.nodes.take().unwrap_or_default());
             self.archive.add(records);
         }
+        self.nodes.add(nodes.losses(Intake::take));
         let mut new = holds.losses(Intake::take);
         new.outages = outages.lock().since(0).filter(|outage| !self.archive.outages.has(outage)).collect();
         if let Some(first) = new.outages.first() {
@@ -48,8 +52,18 @@ impl Incidents {
         self.swept_wall_ms = applied_wall_ms;
     }
 
+    /// Returns the records for a new file.
+    pub fn take_all(&mut self) -> LockRecords {
+        LockRecords { nodes: Some(Box::new(self.nodes.take_all())), ..self.archive.take_all() }
+    }
+
+    /// Returns the records to append to the file, or `None` if it must be written anew.
+    pub fn take_unsaved(&mut self) -> Option<LockRecords> {
+        Some(LockRecords { nodes: Some(Box::new(self.nodes.take_unsaved()?)), ..self.archive.take_unsaved()? })
+    }
+
     /// Keeps the releases that followed a long outage. A holder whose lease ran out meanwhile
-    /// releases as soon as it can, so its loss looks like any release.
+    /// releases as soon as it can, and not every client says that it gave up.
     fn sweep(&mut self, holds: &Holds) {
         let may_be_lost = |hold: &Hold<&[u8]>| {
             let near = |granted| self.archive.outages.outage_near(granted, hold.ended_wall_ms, hold.ttl_ms);

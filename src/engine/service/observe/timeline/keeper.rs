@@ -38,10 +38,12 @@ pub struct Keeper {
 impl Keeper {
     /// Reads the stored history of this member. Call it before any entry is applied.
     pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>) -> Arc<Self> {
-        history.holds.losses(|intake| {
-            intake.member = member;
-            intake.started_wall_ms = history.started_wall_ms;
-        });
+        for holds in [&history.holds, &history.nodes] {
+            holds.losses(|intake| {
+                intake.member = member;
+                intake.started_wall_ms = history.started_wall_ms;
+            });
+        }
         let stored = directory.as_deref().and_then(file::read);
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
         history.incidents.lock().stored = stored;
@@ -90,6 +92,32 @@ impl Keeper {
         if sums_up && let count @ 1.. = holds.losses(|intake| std::mem::take(&mut intake.not_logged)) {
             tracing::warn!(count, "more locks were lost than the log names; see `ringfence lock history`");
         }
+        self.log_sessions(sums_up);
+    }
+
+    fn log_sessions(&self, sums_up: bool) {
+        let nodes = &self.history.nodes;
+        let mut lost = nodes.losses(|intake| std::mem::take(&mut intake.to_log));
+        for of_session in lost.chunk_by_mut(|one, other| one.session_id == other.session_id) {
+            record::explain(&mut of_session[0], &self.history.outages.lock());
+            let first = &of_session[0];
+            let keys: Vec<_> =
+                of_session.iter().map(|it| format!("{:.200}", String::from_utf8_lossy(&it.name))).collect();
+            tracing::warn!(
+                session = %format_args!("{:#x}", first.session_id),
+                holder = first.session_owner.as_str(),
+                user = first.user.as_str(),
+                first_nodes = keys.join(" ").as_str(),
+                cause = record::cause(first).as_str(),
+                "a ZooKeeper session lost its nodes"
+            );
+        }
+        if sums_up && let count @ 1.. = nodes.losses(|intake| std::mem::take(&mut intake.not_logged)) {
+            tracing::warn!(
+                count,
+                "more ZooKeeper sessions were lost than the log names; see `ringfence lock history zk`"
+            );
+        }
     }
 
     async fn keep_saving(self: &Arc<Self>, node: &dyn Membership) {
@@ -114,7 +142,7 @@ impl Keeper {
         let instance = self.history.instance();
         let Some(directory) = self.directory.as_deref().filter(|_| instance != 0) else { return Ok(()) };
         let mut slot = self.writer.lock();
-        let unsaved = self.history.settled().archive.take_unsaved();
+        let unsaved = self.history.settled().take_unsaved();
         // After an error, the slot stays empty, and the next save writes everything.
         let writer = match slot.take().zip(unsaved) {
             Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) => {
@@ -124,7 +152,7 @@ impl Keeper {
                 writer
             }
             _ => {
-                let all = self.history.incidents.lock().archive.take_all();
+                let all = self.history.incidents.lock().take_all();
                 Writer::create(directory, instance, &all)?
             }
         };

@@ -1,5 +1,6 @@
 //! Holds all parts of the history, and exchanges reports with other members.
 
+use std::collections::BTreeSet;
 use std::sync::{
     Arc, Weak,
     atomic::{AtomicBool, AtomicU64, Ordering},
@@ -36,6 +37,9 @@ const OUTAGES_REPORTED: usize = 16;
 pub struct History {
     pub(crate) started_wall_ms: u64,
     pub(crate) holds: Arc<Holds>,
+    pub(super) nodes: Arc<Holds>,
+    /// The members whose last reports came from a version before 0.6.0.
+    pub(super) older_members: Mutex<BTreeSet<u64>>,
     pub(super) replica: Weak<Replica>,
     /// Lock it only on a blocking thread: a search or a save holds it for milliseconds.
     pub(super) incidents: Mutex<Incidents>,
@@ -55,15 +59,25 @@ pub struct History {
 impl History {
     /// Creates a history that observes the replica, which must not have applied anything yet.
     pub fn follow(replica: &Arc<Replica>) -> Arc<Self> {
-        let history = Self { started_wall_ms: wall_ms(), replica: Arc::downgrade(replica), ..Self::default() };
+        let history = Self {
+            started_wall_ms: wall_ms(),
+            nodes: Arc::new(Holds::of_nodes()),
+            replica: Arc::downgrade(replica),
+            ..Self::default()
+        };
         replica.observe(history.holds.clone());
+        replica.observe(history.nodes.clone());
         Arc::new(history)
+    }
+
+    pub(crate) fn has_older_member(&self) -> bool {
+        !self.older_members.lock().is_empty()
     }
 
     /// Brings the incidents up to date with the applied log, and locks them.
     pub(super) fn settled(&self) -> MutexGuard<'_, Incidents> {
         let mut incidents = self.incidents.lock();
-        incidents.settle(self.instance(), &self.holds, &self.outages);
+        incidents.settle(self.instance(), &self.holds, &self.nodes, &self.outages);
         incidents
     }
 
@@ -83,6 +97,18 @@ impl History {
                 .holds
                 .extend(past.holds.iter().filter(|hold| search.wants_all_ends() || hold.is_lost()).map(record::of));
             found.all_since_wall_ms = past.since_wall_ms;
+        }
+        search.select(&mut found.holds);
+        LockRecords { nodes: Some(Box::new(self.find_nodes(&search))), ..found }
+    }
+
+    fn find_nodes(&self, search: &Search<'_>) -> LockRecords {
+        let mut found = self.incidents.lock().nodes.find(search);
+        if search.node.is_some() {
+            let snapshot = self.nodes.snapshot();
+            let below = snapshot.newest_first().filter(|node| search.wants_node(node.name));
+            found.holds.extend(below.filter(|it| search.wants_all_ends() || it.is_lost()).map(|it| record::of(&it)));
+            found.all_since_wall_ms = snapshot.since_wall_ms;
         }
         search.select(&mut found.holds);
         found
@@ -120,6 +146,7 @@ impl History {
         Report {
             outages,
             served,
+            wall_ms: wall_ms(),
             started_wall_ms: self.started_wall_ms,
             stopping: self.stopping.load(Ordering::Relaxed),
             reads: self.reads.get(),
@@ -134,6 +161,10 @@ impl History {
 
     pub(super) fn learn(&self, from: u64, report: &Report) {
         report.outages.iter().for_each(|outage| self.add_outage(*outage));
+        match report.wall_ms {
+            0 => self.older_members.lock().insert(from),
+            _ => self.older_members.lock().remove(&from),
+        };
         self.elections.learn(&report.elections);
         let mut roster = self.roster.lock();
         report.takeovers.iter().for_each(|takeover| roster.took_over(*takeover));
