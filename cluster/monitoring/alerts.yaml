@@ -97,6 +97,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} would found a second cluster if it lost its disk"}
 
+      - alert: RingfenceClockSkew
+        expr: ringfence_alarm{kind="clock_skew"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The clock of {{ $labels.instance }} differs from the other members'"}
+
       - alert: RingfenceLeaderChanges
         expr: max by (job) (changes(ringfence_raft_term[1h])) > 5
         labels: {severity: warning}

@@ -106,6 +106,7 @@ tests:
       - {series: 'ringfence_alarm{job="ringfence", instance="g", kind="nothing_commits"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="d", kind="other_instance"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="e", kind="unsafe_founding"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="h", kind="clock_skew"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="quarantined"}', values: "0x60"}
       - {series: 'ringfence_recovering{job="ringfence", instance="a"}', values: "1x60"}
       - {series: 'ringfence_recovering{job="ringfence", instance="f"}', values: "1x60"}
@@ -140,6 +141,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: ringfence, instance: e, kind: unsafe_founding}
             exp_annotations: {summary: "e would found a second cluster if it lost its disk"}
+      - eval_time: 10m
+        alertname: RingfenceClockSkew
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: h, kind: clock_skew}
+            exp_annotations: {summary: "The clock of h differs from the other members'"}
       - eval_time: 10m
         alertname: RingfenceRecovering
         exp_alerts:

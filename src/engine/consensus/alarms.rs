@@ -32,17 +32,20 @@ pub enum AlarmKind {
     /// This member's configuration is unsafe: if it lost its disk, it could bootstrap a second
     /// cluster.
     UnsafeFounding,
+    /// This member's wall clock differs from the others', so the times in records may mislead.
+    ClockSkew,
 }
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Quarantined,
         Self::Differs,
         Self::NothingCommits,
         Self::LogReverted,
         Self::OtherInstance,
         Self::UnsafeFounding,
+        Self::ClockSkew,
     ];
 
     /// The name in statuses, logs and metrics.
@@ -54,6 +57,7 @@ impl AlarmKind {
             Self::LogReverted => "log_reverted",
             Self::OtherInstance => "other_instance",
             Self::UnsafeFounding => "unsafe_founding",
+            Self::ClockSkew => "clock_skew",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The cluster's members, their statuses, and this member's readiness.
 
 pub mod alarms;
+mod clocks;
 #[cfg(test)]
 mod level_tests;
 pub mod levels;

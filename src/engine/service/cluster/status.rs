@@ -12,6 +12,7 @@ use ringfence_proto::v1;
 use ringfence_replica::Replica;
 use tokio::time::Instant;
 
+pub use super::clocks::Clocks;
 use super::{
     alarms,
     readiness::{NotReady, Readiness},
@@ -27,6 +28,7 @@ pub struct Account {
     /// How much memory the state may take.
     pub bound: StateBound,
     pub bounds: Bounds,
+    pub clocks: Clocks,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
     /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.
@@ -85,7 +87,7 @@ impl Account {
             caught_up: Some(self.readiness.is_caught_up()),
             bounded: self.bounds.refused(),
             waits_for: status.waits_for.unwrap_or_default(),
-            alarms: status.alarms.into_iter().map(alarms::message).collect(),
+            alarms: status.alarms.into_iter().chain(self.clocks.alarm()).map(alarms::message).collect(),
             removed: status.removed,
             cut_off: self.node.leadership().cut_off,
             unreached: status.unreached,

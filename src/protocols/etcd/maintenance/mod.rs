@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
-use ringfence_consensus::Admin;
+use ringfence_consensus::{Admin, AlarmKind};
 use ringfence_replica::blocking;
 use ringfence_service::{account::id_of, alarms::differs};
 use tonic::{Code, Request, Response, Status};
@@ -91,6 +91,8 @@ impl maintenance_server::Maintenance for Maintenance {
         // below the in-use size, although the state may take more memory than disk space.
         let in_use = own.state_memory_bytes.max(1);
         let on_disk = own.disk_bytes.max(in_use);
+        // etcd's tools take a member with any error for broken.
+        let alarms = own.alarms.iter().filter(|alarm| alarm.kind != AlarmKind::ClockSkew.name());
         let leaderless = (own.leader == 0).then(|| Status::from(errors::NO_LEADER).message().to_owned());
         Ok(Response::new(pb::StatusResponse {
             header: header(service.header(0)),
@@ -100,7 +102,7 @@ impl maintenance_server::Maintenance for Maintenance {
             raft_index: own.committed_index,
             raft_term: own.term,
             raft_applied_index: own.applied_index,
-            errors: leaderless.into_iter().chain(own.alarms.iter().map(|alarm| alarm.message.clone())).collect(),
+            errors: leaderless.into_iter().chain(alarms.map(|alarm| alarm.message.clone())).collect(),
             db_size_in_use: signed(in_use),
             is_learner: own.member.is_some_and(|member| !member.voter),
             storage_version: CLUSTER_VERSION.to_owned(),

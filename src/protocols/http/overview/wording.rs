@@ -132,6 +132,7 @@ fn alarm(id: u64, alarm: &Alarm) -> Trouble {
         Some(AlarmKind::LogReverted) => (Critical, format!("Node {id} saw a member's log go back")),
         Some(AlarmKind::OtherInstance) => (Warning, format!("Node {id} met another cluster of the same name")),
         Some(AlarmKind::UnsafeFounding) => (Warning, format!("Node {id} could found a second cluster")),
+        Some(AlarmKind::ClockSkew) => (Warning, format!("The clock of node {id} differs from the others'")),
         None => (Critical, format!("Node {id} raises an alarm: {}", alarm.kind)),
     };
     let mut trouble = Trouble::new(Some(id), Kind::Alarm, severity, what, &alarm.message);

@@ -267,6 +267,7 @@ impl Server {
             readiness: readiness.clone(),
             bound,
             bounds: bounds.clone(),
+            clocks: Default::default(),
             started,
             redis_addresses: redis_port::addresses(&settings),
         };

@@ -180,6 +180,7 @@ impl Recorder {
         let (members, wall_ms) = (Members::new(account.clone()), wall_ms());
         let reports = exchange(history, &*account.node, STATUS_TIMEOUT).await;
         let (statuses, own) = (members.recent_statuses(), account.node.status().id);
+        account.clocks.compare(own, wall_ms..=crate::proposer::wall_ms(), &reports);
         let leader = statuses.iter().filter(|status| status.leader == id_of(status)).max_by_key(|status| status.term);
         self.count(leader.filter(|leader| leader.caught_up()).map(|leader| leader.revision), &reports);
 
