@@ -6,5 +6,6 @@ mod client;
 mod cluster;
 mod holders;
 mod limits;
+mod operators;
 mod pipelines;
 mod protocol;

@@ -3,6 +3,7 @@
 mod access;
 mod limits;
 mod logins;
+mod losses;
 mod native_api;
 mod nodes;
 mod sessions;

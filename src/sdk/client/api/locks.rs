@@ -91,6 +91,17 @@ impl Locks {
         Ok(self.client.call(self.client.read("lock history"), request).await?.body)
     }
 
+    /// Returns the nodes or Redis keys for `ringfence lock show`, as the protocol's message.
+    ///
+    /// # Errors
+    /// The errors of any read.
+    #[doc(hidden)]
+    pub async fn keys_as_sent(&self, name: &str, limit: u32) -> Result<v1::LockKeysResponse> {
+        let (consistency, min_revision) = self.client.consistency();
+        let request = v1::LockKeysRequest { name: copy(name), limit, consistency, min_revision };
+        Ok(self.client.call(self.client.read("lock keys"), request).await?.body)
+    }
+
     /// Checks whether this token currently owns the lock. Use this check to protect an external
     /// resource. For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
     ///

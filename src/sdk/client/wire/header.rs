@@ -44,6 +44,7 @@ has_header!(
     LockDescribeResponse,
     LockListResponse,
     LockHistoryResponse,
+    LockKeysResponse,
     LockSetPermitsResponse,
     ElectionCampaignResponse,
     ElectionAwaitSuccessorResponse,

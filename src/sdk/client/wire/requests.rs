@@ -107,6 +107,7 @@ unary! {
     LockClient.describe(LockDescribeRequest) -> LockDescribeResponse;
     LockClient.list(LockListRequest) -> LockListResponse;
     LockHistoryClient.list(LockHistoryRequest) -> LockHistoryResponse since "0.5.0";
+    LockHistoryClient.list_keys(LockKeysRequest) -> LockKeysResponse since "0.6.0";
     ElectionClient.campaign(ElectionCampaignRequest) -> ElectionCampaignResponse [Campaign -> Campaign];
     ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse since "0.3.0";
     ElectionClient.proclaim(ElectionProclaimRequest) -> ElectionProclaimResponse;

@@ -27,6 +27,8 @@ Examples:
 Examples:
   ringfence lock show deploy
   ringfence --json lock show deploy | jq '.owners[0].token'
+  ringfence lock show zk/locks/report       ZooKeeper's nodes and their sessions
+  ringfence lock show redis/0/report        a Redis key and its remaining time
 
 A free lock is not an error.")]
     Show {
@@ -57,6 +59,7 @@ Examples:
   ringfence lock history nightly
   ringfence lock history nightly --lost --since 2d
   ringfence lock history --since '2026-03-01 03:00'      the lost holds of all locks
+  ringfence lock history zk/locks/report                 nodes that ended with their ZooKeeper sessions
 
 Times are in UTC. The cluster's outages stand between the holds, and the last lines say from when the list is complete.")]
     History(HistoryArgs),

@@ -32,7 +32,7 @@ Examples:
 Examples:
   ringfence session close 1f0c9a7be23d4455
 
-The session's client loses its locks, and gets notified.")]
+The session's client loses its locks, and gets notified. Closing a ZooKeeper session needs an admin.")]
     Close {
         /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal digits.
         #[arg(value_parser = session_id)]

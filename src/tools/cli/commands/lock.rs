@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ringfence_client::{Claim, LockDescription, LockMode, LockSummary};
 
+use super::lock_keys::Keys;
 use crate::args::ReadArgs;
 use crate::args::holding::HoldArgs;
 use crate::args::lock::{KeepArgs, LockAcquireArgs, LockCommand, LockRunArgs, LockTryArgs, ModeArgs, ReleaseArgs};
@@ -133,6 +134,7 @@ async fn stdin_ended(wanted: bool) {
 
 async fn show(context: &Context, name: &str, limit: u32, read: ReadArgs) -> Done {
     let queue = context.reading(read).locks().describe(name, limit).await?;
+    let keys = Keys::fetch(context, name, limit, read).await?;
     let object = || {
         Object::new()
             .field("name", name)
@@ -143,7 +145,11 @@ async fn show(context: &Context, name: &str, limit: u32, read: ReadArgs) -> Done
             .field("permits", queue.permits)
             .field("revision", queue.revision)
     };
-    context.finish(object, || queue_lines(name, &queue))
+    if keys.are_certainly_none() {
+        return context.finish(object, || queue_lines(name, &queue));
+    }
+    let claims = if queue.owners.is_empty() { String::new() } else { queue_lines(name, &queue) + "\n" };
+    context.finish(|| keys.add_to(object()), || claims + &keys.lines())
 }
 
 fn queue_lines(name: &str, queue: &LockDescription) -> String {

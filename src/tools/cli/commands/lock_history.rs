@@ -4,6 +4,7 @@ use ringfence_client::{Client, Error};
 use ringfence_proto::v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold};
 use serde_json::Value;
 
+use super::lock_keys::{is_redis, is_zookeeper};
 use crate::args::lock::HistoryArgs;
 use crate::context::{Context, Done};
 use crate::output::failure::Failure;
@@ -11,6 +12,9 @@ use crate::output::{Object, aligned, escape, session_hex, wall_time};
 
 /// A member never returns more holds in one response.
 const PAGE: u32 = 1000;
+
+const REDIS: &str = "Redis' locks aren't recorded, nor are their expiries. `ringfence lock show` shows the key and its \
+                     remaining time, and `ringfence kv history` its versions.";
 
 /// Runs the command.
 pub async fn run(context: &Context, args: HistoryArgs) -> Done {
@@ -28,7 +32,8 @@ pub async fn run(context: &Context, args: HistoryArgs) -> Done {
         }
     }
     let history = history?;
-    context.finish(|| object(&history), || [table(&history, args.name.is_none()), notes(&history).join("\n")].concat())
+    let name = args.name.as_deref().unwrap_or_default();
+    context.finish(|| object(&history), || table(&history, name) + &notes(&history, name).join("\n"))
 }
 
 /// Returns the newest holds, oldest first.
@@ -86,7 +91,8 @@ fn object(history: &LockHistoryResponse) -> Object {
 }
 
 /// Lists the holds by their ends. An outage stands before the holds that it may have ended.
-fn table(history: &LockHistoryResponse, with_names: bool) -> String {
+fn table(history: &LockHistoryResponse, name: &str) -> String {
+    let with_names = history.holds.iter().any(|hold| hold.name != name);
     let row = |hold: &RecordedHold| {
         let user = if hold.user.is_empty() { String::new() } else { format!(", as {}", hold.user) };
         let mut cells = vec![span(hold.granted_wall_ms, hold.ended_wall_ms)];
@@ -103,7 +109,7 @@ fn table(history: &LockHistoryResponse, with_names: bool) -> String {
         )
     };
     let is_shown = |outage: &&Period| {
-        (with_names && !history.more)
+        (name.is_empty() && !history.more)
             || history.holds.iter().any(|hold| hold.outage == Some(**outage) || lasts_into(hold, outage))
     };
     let mut outages = history.outages.iter().filter(is_shown).peekable();
@@ -124,8 +130,14 @@ fn lasts_into(hold: &RecordedHold, outage: &Period) -> bool {
 }
 
 /// Says what the list may lack.
-fn notes(history: &LockHistoryResponse) -> Vec<String> {
+fn notes(history: &LockHistoryResponse, name: &str) -> Vec<String> {
     let mut notes = Vec::new();
+    if is_redis(name) {
+        notes.push(REDIS.to_owned());
+        if history.holds.is_empty() {
+            return notes;
+        }
+    }
     if history.holds.is_empty() {
         notes.push("No such hold is on record.".to_owned());
     }
@@ -133,7 +145,12 @@ fn notes(history: &LockHistoryResponse) -> Vec<String> {
         notes.push(format!("These are the newest {} holds; --limit shows more.", history.holds.len()));
     }
     let since = moment(history.lost_since_wall_ms);
+    let is_of_nodes = !name.is_empty() && (is_zookeeper(name) || history.holds.iter().any(|hold| hold.name != name));
     notes.push(match history.all_since_wall_ms {
+        _ if is_of_nodes => format!(
+            "The record begins at {since}. It has the nodes that ended with their sessions, on members from 0.6.0 on, \
+             and none that a client deleted. Times are in UTC."
+        ),
         all if all <= history.lost_since_wall_ms => format!("The record is complete since {since}. Times are in UTC."),
         all => {
             format!("Lost holds are complete since {since}, and the others since {}. Times are in UTC.", moment(all))
@@ -146,6 +163,9 @@ fn notes(history: &LockHistoryResponse) -> Vec<String> {
         notes.extend(periods.iter().map(|it| format!("Gap from {}: {why}.", span(it.from_wall_ms, it.to_wall_ms))));
     }
     notes.extend(history.silent_members.iter().map(|id| format!("Node {id} didn't add its record.")));
+    if name.is_empty() && history.holds.is_empty() {
+        notes.push("Redis' locks aren't recorded.".to_owned());
+    }
     if history.stale {
         notes.push("The member that answered has no leader now, so the newest holds may be missing.".to_owned());
     }

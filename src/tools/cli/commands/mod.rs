@@ -10,6 +10,7 @@ pub mod import;
 pub mod kv;
 pub mod lock;
 mod lock_history;
+mod lock_keys;
 pub mod patterns;
 pub mod session;
 pub mod watch;
