@@ -66,6 +66,9 @@ export async function aRedisLockShowsItsRemainingTime({ base, redisPort }) {
   await visit(`${base}/#/locks`);
   await link("database 0").press("Enter");
   await sees(/expires in 1 h \d+ min/, row("payroll"));
+  await visit(`${base}/#/locks/redis/0/payroll`);
+  await sees("Redis' locks aren't recorded");
+  await sees(/1 h \d+ min/, row("worker-7"));
   assert.equal(await ask("DEL payroll"), ":1\r\n");
   redis.end();
 }

@@ -97,4 +97,6 @@ export async function theFinderLeadsToASession({ base, send }) {
   assert.equal((await send("GET", "locks/billing/invoices")).owning, 0);
   await visit(`${base}/#/locks/billing/invoices`);
   await sees("Nobody holds it");
+  await sees('lost: an operator closed its session ("its host is gone")');
+  await sees('value "October run"');
 }

@@ -12,6 +12,7 @@ import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
+import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
   aNewcomerRunsThreeCommands,
@@ -25,6 +26,7 @@ const TESTS = [
   foreignPagesAreRefused,
   aWatchLosesNothingWhenItBreaks,
   aRedisLockShowsItsRemainingTime,
+  anOperatorEndsAHungZooKeeperHolder,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -86,9 +86,10 @@ async function startMember(port, words) {
 }
 
 export async function oneMember() {
-  const [port, redisPort] = await freePorts(2);
+  const [port, redisPort, zookeeperPort] = await freePorts(3);
   const words = ["--dev", "--client-listen", `127.0.0.1:${port}`, "--redis-listen", `127.0.0.1:${redisPort}`];
-  return { ...(await startMember(port, words)), redisPort };
+  words.push("--zookeeper-listen", `127.0.0.1:${zookeeperPort}`);
+  return { ...(await startMember(port, words)), redisPort, zookeeperPort };
 }
 
 export async function threeMembers() {

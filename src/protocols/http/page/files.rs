@@ -38,6 +38,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "pages/keys.js",
     "pages/lock-actions.js",
     "pages/lock-chart.js",
+    "pages/lock-keys.js",
     "pages/lock.js",
     "pages/locks.js",
     "pages/overview.js",

@@ -29,13 +29,25 @@ type Hold = Who & {
   claimed_wall_ms: number;
   from_wall_ms: number;
   to_wall_ms: number;
-  ended?: "released" | "forced" | "expired" | "closed";
+  ended?: "released" | "forced" | "expired" | "closed" | "gave_up";
+  holder?: string;
+  node?: Keyed | null;
   lost?: boolean;
   explanation?: string;
   by?: string | null;
   reason?: string | null;
 };
+type HeldKey = Keyed & {
+  note: string;
+  token: number;
+  since_wall_ms: number;
+  remaining_ms: number | null;
+  client: Who | null;
+};
 type LockStory = Queue & {
+  keys: HeldKey[];
+  key_count: number;
+  keys_partial: boolean;
   holders: Holder[];
   waiters: Claim[];
   usual_hold_ms: number | null;

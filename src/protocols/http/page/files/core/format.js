@@ -49,6 +49,9 @@ export function clock(wall, withSeconds = false) {
   return now() - wall > 23 * 3600_000 ? `${day(wall)} ${time}` : time;
 }
 
+/** The zone of `clock`'s times today, such as `UTC+01:00`. */
+export const zone = () => new Date().toTimeString().replace(/.*?GMT(...)(..).*/, "UTC$1:$2");
+
 /** Characters that could hide or reorder other text, or end a line. */
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 

@@ -2,7 +2,7 @@
 
 import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
-import { shown } from "../core/format.js";
+import { shown, zone } from "../core/format.js";
 import { filtered, lockId } from "../core/place.js";
 import { LIMIT } from "../ui/filters.js";
 import { empty, heading, link, moment } from "../ui/text.js";
@@ -13,7 +13,8 @@ export const load = ({ params }) => read("/v1/events", { limit: LIMIT, offset: p
 /** @param {{events: ClusterEvent[], more: boolean}} data @param {Place} place */
 export function view({ events, more }, { params }) {
   const offset = Number(params.offset) || 0;
-  return html`${heading("Events", { crumbs: html`<a href="#/">Overview</a>` })} ${eventList(events)}
+  return html`${heading("Events", { crumbs: html`<a href="#/">Overview</a>`, detail: `Times in ${zone()}` })}
+    ${eventList(events)}
     <div class="foot row">
       <span class="grow">Lost locks and outages outlast a restart; the other events may not.</span>
       ${offset ? link(filtered({ offset: Math.max(0, offset - LIMIT) }), "Newer") : ""}

@@ -60,6 +60,7 @@ export function view(data, place) {
             >${claims ? "Claims of locks are included." : "Claims of locks are with the locks."}
             ${link(filtered({ claims: claims ? "" : "true" }), claims ? "Hide them" : "Show them here")}</small
           >
+          ${/^zk(%2F|\/)/i.test(prefixOf(place)) ? link(`#/locks/${folderOf(prefixOf(place))}`, "Owners and history") : ""}
           ${after && link(filtered({}), "First page")}
           ${next && link(href({ ...place, encoded: { ...place.encoded, after: next } }), "Next")}
         </p>

@@ -2,7 +2,7 @@
 
 import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
-import { clock, counted, duration, lockName, number, precise, program, shown } from "../core/format.js";
+import { clock, counted, duration, keyName, lockName, number, precise, program, shown, zone } from "../core/format.js";
 import { filtered } from "../core/place.js";
 import { isAdmin } from "../core/rights.js";
 import { now } from "../core/state.js";
@@ -28,6 +28,7 @@ import {
 } from "../ui/text.js";
 import { release, removeFromQueue } from "./lock-actions.js";
 import { lockChart } from "./lock-chart.js";
+import { lockKeys } from "./lock-keys.js";
 import { lockBadge } from "./locks.js";
 
 /** Rows of each list, until the user asks for all. */
@@ -52,20 +53,38 @@ export function view(lock, { params }, overview) {
     ...lock.history,
   ];
   /** @param {number} count */
-  const more = (count) =>
-    count > rows ? html`<p class="more">${link(filtered({ all: "true" }), `${number(count - rows)} more`)}</p>` : "";
+  const more = (count, listed = rows) =>
+    count > listed
+      ? html`<p class="more">${link(filtered({ all: "true" }), `${number(count - listed)} more`)}</p>`
+      : "";
+  const isOfKeys = !first && (lock.key_count > 0 || holds.some((hold) => hold.node));
   const tools = html`<div class="thumb row">
     ${copyButton("Copy link", location.href)}
     ${first && lock.owning === 1 && isAdmin() ? actionButton("Release by force…", () => release(lock, first), "risky") : ""}
   </div>`;
   return html`${heading(path(lockName(lock)), { crumbs: html`<a href="#/locks">Locks</a>`, count: lockBadge(lock), tools })}
-    <dl class="facts">
-      ${first ? facts(lock, first) : fact("Holder", "Nobody holds it", "The next claim gets it at once.")}
-    </dl>
-    ${holds.length ? lockChart(lock, holds, queueTone(lock, overview)) : ""}
-    ${lock.owning > 1 ? section("Holders", `${number(lock.owning)} hold it`, [holders(lock, rows), more(lock.owning)]) : ""}
-    ${section("Queue", lock.waiting > 1 ? `${number(lock.waiting)} wait, in this order` : "", [queue(lock, rows), more(lock.waiting)])}
-    ${section("History", `complete since ${clock(lock.history_since_wall_ms)}`, [history(holds.slice(0, rows)), more(holds.length)])}`;
+  ${first || !lock.key_count ? html`<dl class="facts">${first ? facts(lock, first) : nobody(lock)}</dl>` : ""}
+  ${lock.key_count ? lockKeys(lock, more(lock.key_count, lock.keys.length)) : ""}
+  ${holds.length && !isOfKeys ? lockChart(lock, holds, queueTone(lock, overview)) : ""}
+  ${lock.owning > 1 ? section("Holders", `${number(lock.owning)} hold it`, [holders(lock, rows), more(lock.owning)]) : ""}
+  ${isOfKeys ? "" : section("Queue", lock.waiting > 1 ? `${number(lock.waiting)} wait, in this order` : "", [queue(lock, rows), more(lock.waiting)])}
+  ${section("History", extent(lock, isOfKeys), [history(holds.slice(0, rows)), more(holds.length)])}`;
+}
+
+/** @param {LockStory} lock */
+const nobody = (lock) =>
+  lock.keys_partial
+    ? fact("Holder", "Not known", "Your role may not read all of its keys.")
+    : fact("Holder", "Nobody holds it", "The next claim gets it at once.");
+
+/**
+ * Says what the history covers.
+ * @param {LockStory} lock @param {boolean} isOfKeys
+ */
+function extent({ name = "", history_since_wall_ms }, isOfKeys) {
+  if (name.startsWith("redis/")) return "Redis' locks aren't recorded";
+  const what = isOfKeys || /^zk(\/|$)/.test(name) ? "nodes that ended with their sessions" : "complete";
+  return `${what} since ${clock(history_since_wall_ms)}, ${zone()}`;
 }
 
 /** @param {LockStory} lock @param {Holder} claim */
@@ -152,12 +171,22 @@ function ending({ ended, lost, explanation, by, reason }) {
   return [mark, by && `, ${shown(by)}`, reason && beside(`“${shown(reason)}”`)];
 }
 
+/**
+ * A past hold's node, and its holder's id and value.
+ * @param {Hold} hold
+ */
+function details(hold) {
+  const [rest] = /(?<=, )(session 0x|id \d|value ").*/s.exec(hold.holder ?? "") ?? [];
+  const parts = [hold.node && keyName(hold.node), rest && shown(rest)].filter(Boolean);
+  return parts.length ? html`<p><small>${parts.join(", ")}</small></p>` : "";
+}
+
 /** @param {Hold[]} holds */
 const history = (holds) =>
   table({
     label: "History",
     rows: holds,
-    key: (hold) => hold.token,
+    key: (hold) => `${hold.token} ${hold.node?.key}`,
     empty: "No member remembers a holder.",
     columns: [
       {
@@ -167,13 +196,18 @@ const history = (holds) =>
         cell: (hold) => [moment(hold.from_wall_ms, true), " to ", hold.ended ? moment(hold.to_wall_ms, true) : "now"],
       },
       { head: "Token", kind: "quiet", width: 190, cell: (hold) => hold.token },
-      { head: "Holder", kind: "top", width: "22%", cell: (hold) => holder(hold) },
+      {
+        head: "Holder",
+        kind: "top",
+        width: "22%",
+        cell: (hold) => html`<span title=${shown(hold.holder ?? hold.owner)}>${holder(hold)}</span>`,
+      },
       {
         head: "Held for",
         kind: "figure top-end",
         width: 100,
         cell: (hold) => (hold.ended ? precise : duration)(hold.to_wall_ms - hold.from_wall_ms),
       },
-      { head: "Ended", kind: "wrap below", cell: ending },
+      { head: "Ended", kind: "wrap below", cell: (hold) => [ending(hold), details(hold)] },
     ],
   });

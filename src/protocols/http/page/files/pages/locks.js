@@ -11,15 +11,16 @@ import { heading, holder, link, marked, path, since } from "../ui/text.js";
 
 /** @param {Place} place */
 export async function load({ params: { q, prefix, host, only, sort, reverse, offset } }) {
-  const [locks, redis] = await Promise.all([
+  const [locks, redis, nodes] = await Promise.all([
     read("/v1/browse/locks", { q, prefix, host, only, sort, reverse, offset, limit: LIMIT }),
     read("/v1/browse/keys", { prefix: "redis/" }),
+    read("/v1/browse/keys", { prefix: "zk/", limit: 1 }),
   ]);
-  return { ...locks, redis };
+  return { ...locks, redis, hasNodes: nodes.keys.length + nodes.folders.length > 0 };
 }
 
-/** @param {LockList & {redis: KeyList}} data @param {Place} place @param {Overview} overview */
-export function view({ locks, total, found, counts, hosts, redis }, place, overview) {
+/** @param {LockList & {redis: KeyList, hasNodes: boolean}} data @param {Place} place @param {Overview} overview */
+export function view({ locks, total, found, counts, hosts, redis, hasNodes }, place, overview) {
   const { q, prefix, host, only = "", sort = "wait" } = place.params;
   /** @param {string} label @param {string} value @param {number} count */
   const tab = (label, value, count) => ({ label, count, href: filtered({ only: value }), current: only === value });
@@ -52,10 +53,14 @@ export function view({ locks, total, found, counts, hosts, redis }, place, overv
       ],
       empty: total
         ? "No lock matches."
-        : html`Nobody holds a lock. <code>ringfence lock run NAME -- COMMAND</code> takes one.`,
+        : html`${hasNodes || redis.folders.length ? "No lock has a claim" : "Nobody holds a lock"}.
+            <code>ringfence lock run NAME -- COMMAND</code> takes one.`,
     }),
     pager(found, place),
     redisLocks(redis),
+    hasNodes
+      ? html`<p class="more"><small>ZooKeeper locks are ${link("#/locks/zk", "ephemeral nodes")}</small></p>`
+      : "",
   ];
 }
 

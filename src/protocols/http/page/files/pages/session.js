@@ -82,19 +82,23 @@ export function view([{ sessions }, { locks, found }, details], place, overview)
 export const closeButton = (session, kind) =>
   session.may_close ? actionButton("Close…", () => close(session), kind) : "";
 
-/** @param {Session} session @returns {Action} */
-const close = (session) => ({
+/** @param {Session} session */
+const close = (session) =>
+  closeSession(
+    session,
+    `It loses ${counted(session.holds, "lock")}, ${counted(session.waits, "place")} in queues and ${counted(session.keys, "key")} now.`,
+  );
+
+/** @param {Who} session @param {string} loss @returns {Action} */
+export const closeSession = (session, loss) => ({
   title: `Close the session of ${programOnHost(session)}?`,
-  body: html`<p>
-      It loses ${counted(session.holds, "lock")}, ${counted(session.waits, "place")} in queues and
-      ${counted(session.keys, "key")} now. The program finds out when it next renews its lease.
-    </p>
-    ${reasonField()}`,
+  body: html`<p>${loss} The program finds out when it next reaches the cluster, and may go on working until then.</p>
+    ${reasonField("goes into the history and the member's log")}`,
   verb: "Close session",
   final: true,
   command: () => commandLine("session close", [session.session]),
   async send({ reason }) {
-    await ask("DELETE", withQuery(`/v1/sessions/${session.session}`, { reason }));
+    await ask("DELETE", withQuery(`/v1/sessions/${session.session}`, { force: "true", reason }));
     return `Closed the session of ${programOnHost(session)}`;
   },
 });

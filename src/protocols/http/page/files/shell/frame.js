@@ -1,7 +1,7 @@
 // The frame around every page: navigation, the user, and the tab's title and icon.
 
 import { html } from "../lit/lit-html.js";
-import { clock, number, shown } from "../core/format.js";
+import { clock, number, shown, zone } from "../core/format.js";
 import { decode, here } from "../core/place.js";
 import { scope } from "../core/rights.js";
 import { element, now, state } from "../core/state.js";
@@ -65,6 +65,7 @@ export const frame = (content, badge, refusal) =>
     <main tabindex="-1">
       ${banners(refusal)} ${scope() && html`<p class="scope"><small>${scope()}</small></p>`}
       <div class=${state.lost ? "stale" : ""}>${content}</div>
+      <p class="more"><small>Times are local, ${zone()}.</small></p>
     </main>`;
 
 export function updateTab() {
