@@ -41,10 +41,18 @@ fn at(text: &str, now_ms: i64) -> Option<i64> {
 fn time_of_day(text: &str) -> Option<i64> {
     let text = text.trim_end_matches("utc").trim_end_matches('z');
     let Some((time, offset)) = text.split_once(['+', '-']) else { return clock(text) };
-    let offset = format!("{:0<4}", offset.replace(':', ""));
-    let (hours, minutes) = offset.split_at_checked(2)?;
-    let offset_ms = clock(&format!("{hours}:{minutes}"))?;
-    Some(clock(time)? + if text.contains('+') { -offset_ms } else { offset_ms })
+    let offset_ms = offset_ms(offset.trim())?;
+    Some(clock(time.trim_end().trim_end_matches("utc"))? + if text.contains('+') { -offset_ms } else { offset_ms })
+}
+
+/// Reads `1`, `01`, `1:00`, `01:00` or `0100`. It refuses `130`, which may mean 1:30 or 13:00.
+fn offset_ms(text: &str) -> Option<i64> {
+    let (hours, minutes) = match text.split_once(':') {
+        Some(parts) => parts,
+        None if text.len() <= 2 => (text, "00"),
+        None => text.split_at_checked(2)?,
+    };
+    clock(&format!("{hours}:{minutes}")).filter(|_| !hours.is_empty() && minutes.len() == 2)
 }
 
 fn clock(text: &str) -> Option<i64> {
@@ -60,6 +68,20 @@ fn rfc3339(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_offset_means_what_it_says_or_is_refused() {
+        let minutes_east = |offset| time_of_day(&format!("00:00{offset}")).map(|ms| -ms / 60_000);
+        for offset in ["+1", "+01", "+1:00", "+01:00", "+0100", " +1", " + 1", " utc+1", " +0100 utc"] {
+            assert_eq!(minutes_east(offset), Some(60), "{offset}");
+        }
+        for (offset, minutes) in [("-2", -120), ("-8", -480), ("+10", 600), ("+5:30", 330), ("-0330", -210)] {
+            assert_eq!(minutes_east(offset), Some(minutes), "{offset}");
+        }
+        for offset in ["+", "+:30", "+1:", "+1:3", "+130", "+5.5", "+24", "+01:60", "+-1", "-+1", "+0:1:0", "+é"] {
+            assert_eq!(minutes_east(offset), None, "{offset}");
+        }
+    }
 
     #[test]
     fn ages_dates_and_times_mean_the_same_moment() {
