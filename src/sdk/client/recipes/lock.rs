@@ -27,7 +27,7 @@ pub struct Lock(LockRequest);
 
 impl Client {
     /// Returns a builder for acquiring the lock `name`. A name is 1 to 1024 bytes of UTF-8 without
-    /// control characters, and neither begins nor ends with `/`.
+    /// control characters. Below feature level 2, it neither begins nor ends with `/`.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         self.lock_all([name])
     }
