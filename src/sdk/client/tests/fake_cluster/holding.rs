@@ -45,7 +45,7 @@ async fn a_late_answer_renews_a_session_from_when_it_was_asked_for() {
 #[tokio::test]
 async fn a_session_that_the_cluster_ended_is_lost() {
     let (fake, _nodes, client) = connected().await;
-    let session = client.open_session(short()).await.unwrap();
+    let session = client.open_session(SessionOptions::new()).await.unwrap();
     fake.close(session.id()).unwrap();
     assert_eq!(session.lost().await, Loss::Expired);
     assert!(!session.is_valid());
