@@ -36,6 +36,7 @@ struct Inner {
     level: u32,
     name: Option<u64>,
     instance: u64,
+    causes: Vec<String>,
 }
 
 impl FakeCluster {
@@ -63,6 +64,16 @@ impl FakeCluster {
     pub fn identify(&self, name: u64, instance: u64) {
         let mut inner = self.inner();
         (inner.name, inner.instance) = (Some(name), instance);
+    }
+
+    pub(crate) fn note_cause<Q>(&self, request: &tonic::Request<Q>) {
+        let cause = request.metadata().get(ringfence_proto::GAVE_UP).map_or("", |cause| cause.to_str().unwrap());
+        self.inner().causes.push(cause.to_owned());
+    }
+
+    /// The cause of each close and release so far; empty for an ordinary one.
+    pub fn causes(&self) -> Vec<String> {
+        self.inner().causes.clone()
     }
 
     pub fn level(&self) -> u32 {

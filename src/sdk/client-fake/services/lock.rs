@@ -47,6 +47,7 @@ impl Lock for Member {
     }
 
     async fn release(&self, request: Request<v1::LockReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
+        self.cluster.note_cause(&request);
         self.serve("release", async || {
             let request = request.into_inner();
             let claim = self.cluster.release(&request.name, |claim| match request.token {

@@ -65,6 +65,7 @@ impl Session for Member {
     }
 
     async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
+        self.cluster.note_cause(&request);
         self.serve("close", async || {
             let deleted = self.cluster.close(request.get_ref().session_id)?;
             Ok(v1::SessionCloseResponse { header: self.header(), deleted })

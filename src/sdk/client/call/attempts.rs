@@ -17,7 +17,7 @@ use super::{
     random::jitter,
     verdict::{Distrust, Subject, Trouble, Verdict, classify},
 };
-use crate::wire::{Address, HasHeader, Member, NO_ANSWER, UnaryRequest};
+use crate::wire::{Address, GaveUp, HasHeader, Member, NO_ANSWER, UnaryRequest};
 
 /// A member that has answered within this time is assumed to be alive.
 const ALIVE_MAX: Duration = Duration::from_secs(3);
@@ -64,6 +64,20 @@ impl Dispatcher {
         self.attempt(plan, |Attempt { member, number, timeout }| {
             let request = request(number);
             async move { member.ask(request, timeout).await }
+        })
+        .await
+    }
+
+    /// Like [`Dispatcher::call`], for a close or a release. Each attempt carries the cause.
+    pub(crate) async fn release<Q: UnaryRequest>(
+        self: &Arc<Self>,
+        plan: Plan,
+        request: Q,
+        cause: Option<GaveUp>,
+    ) -> Result<Answer<Q::Answer>, Failure> {
+        self.attempt(plan, |Attempt { member, timeout, .. }| {
+            let request = request.clone();
+            async move { member.release(request, cause, timeout).await }
         })
         .await
     }

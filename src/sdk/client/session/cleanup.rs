@@ -22,7 +22,7 @@ use tokio::{
 
 use crate::{
     call::{Dispatcher, Error, Failure, Plan, Safety, SessionId, Token},
-    wire::UnaryRequest,
+    wire::{GaveUp, UnaryRequest},
 };
 
 /// The timeout of one cleanup attempt, which is one call with all of that call's retries.
@@ -39,12 +39,14 @@ const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
 /// release.
 const RELEASE_AGAIN_AFTER: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(7)];
 
-/// A session or a claim to release in the background.
+/// A session or a claim to release in the background. Its `cause` is fixed when the holder lets
+/// go, so that an ordinary release stays one through an outage.
 #[derive(Clone, Debug)]
 pub(crate) enum Cleanup {
     Close {
         session: SessionId,
         ttl: Duration,
+        cause: Option<GaveUp>,
     },
     /// Closes a session that may or may not exist: the request to open it and make its first claim
     /// got no response. That request may still reach the cluster later, so the close is repeated.
@@ -55,6 +57,7 @@ pub(crate) enum Cleanup {
         name: Bytes,
         session: SessionId,
         token: Token,
+        cause: Option<GaveUp>,
     },
     /// Withdraws the claim of a cancelled wait. The request that makes the claim may not have
     /// reached the cluster yet.
@@ -62,6 +65,7 @@ pub(crate) enum Cleanup {
         name: Bytes,
         session: SessionId,
         suffix: Bytes,
+        cause: Option<GaveUp>,
     },
     /// Drops the sender once all earlier cleanups have had their first attempt.
     Flush(UnboundedSender<()>),
@@ -136,37 +140,39 @@ impl Cleaner {
     async fn clean_up(&self, cleanup: Cleanup, mut first: FirstAttempt) {
         match cleanup {
             Cleanup::Flush(done) => drop(done),
-            Cleanup::Close { session, ttl } => {
+            Cleanup::Close { session, ttl, cause } => {
                 let request = v1::SessionCloseRequest { session_id: session };
-                let _failure = self.retry_until_answered(request, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
+                let _failure = self.retry_until_answered(request, cause, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
                 #[cfg(madsim)]
                 if let Some(Failure { error: Error::SessionLost { .. }, repeated: false }) = &_failure {
                     ringfence_probes::hit(ringfence_probes::marks::EXPIRED_WHILE_CUT_OFF);
                 }
             }
-            Cleanup::Abandon { session } => self.repeat(v1::SessionCloseRequest { session_id: session }, first).await,
-            Cleanup::Release { name, session, token } => {
-                let request = v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new() };
-                self.retry_until_answered(request, ATTEMPT_TIME_MAX, &mut first).await;
+            Cleanup::Abandon { session } => {
+                self.repeat(v1::SessionCloseRequest { session_id: session }, None, first).await
             }
-            Cleanup::Withdraw { name, session, suffix } => {
-                self.repeat(v1::LockReleaseRequest { name, session_id: session, token: 0, suffix }, first).await;
+            Cleanup::Release { name, session, token, cause } => {
+                let request = v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new() };
+                self.retry_until_answered(request, cause, ATTEMPT_TIME_MAX, &mut first).await;
+            }
+            Cleanup::Withdraw { name, session, suffix, cause } => {
+                self.repeat(v1::LockReleaseRequest { name, session_id: session, token: 0, suffix }, cause, first).await;
             }
         }
     }
 
     /// Sends a cleanup request several times, because the original request, which the cleanup must
     /// undo, may still be in flight.
-    async fn repeat<Q: UnaryRequest>(&self, request: Q, mut first: FirstAttempt) {
+    async fn repeat<Q: UnaryRequest>(&self, request: Q, cause: Option<GaveUp>, mut first: FirstAttempt) {
         // A refusal may mean that the cleanup arrived before the original request. Repeat the
         // cleanup at once, because an exiting program can't wait for the pauses below.
-        if self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
-            self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
+        if self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut first).await.is_some() {
+            self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut first).await;
         }
         drop(first);
         for pause in RELEASE_AGAIN_AFTER {
             sleep(pause).await;
-            self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut None).await;
+            self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut None).await;
         }
     }
 
@@ -174,25 +180,26 @@ impl Cleaner {
     async fn retry_until_answered<Q: UnaryRequest>(
         &self,
         request: Q,
+        cause: Option<GaveUp>,
         time: Duration,
         first: &mut FirstAttempt,
     ) -> Option<Failure> {
-        let mut failure = self.attempt(request.clone(), time).await;
+        let mut failure = self.attempt(request.clone(), cause, time).await;
         if is_unanswered(failure.as_ref()) {
             first.take();
             let _turn = self.turn.lock().await;
             let is_wanted = || self.orphaned.get().is_none_or(|since| since.elapsed() < TIME_WITHOUT_CLIENT);
             while is_unanswered(failure.as_ref()) && is_wanted() {
                 sleep(if is_token_stale(failure.as_ref()) { STALE_TOKEN_PAUSE } else { ATTEMPT_PAUSE }).await;
-                failure = self.attempt(request.clone(), ATTEMPT_TIME_MAX).await;
+                failure = self.attempt(request.clone(), cause, ATTEMPT_TIME_MAX).await;
             }
         }
         failure.inspect(|failure| tracing::debug!(error = %failure.error, "a cleanup in the background failed"))
     }
 
-    async fn attempt<Q: UnaryRequest>(&self, request: Q, time: Duration) -> Option<Failure> {
+    async fn attempt<Q: UnaryRequest>(&self, request: Q, cause: Option<GaveUp>, time: Duration) -> Option<Failure> {
         let plan = Plan::write("cleanup", Safety::Idempotent, Instant::now() + time);
-        self.dispatcher.call(plan, move |_| request.clone()).await.err()
+        self.dispatcher.release(plan, request, cause).await.err()
     }
 }
 

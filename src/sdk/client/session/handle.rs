@@ -254,7 +254,7 @@ impl Session {
         let mut guard = inner.client.clean_up_later(inner.closing());
         let request = v1::SessionCloseRequest { session_id: self.id() };
         let plan = inner.client.write("close session", Safety::Idempotent).about(self.id(), 0);
-        let closed = inner.client.call(plan, request).await;
+        let closed = inner.client.dispatcher().release(plan, request, inner.lease.gave_up()).await;
         if matches!(closed, Ok(_) | Err(Failure { error: Error::SessionLost { .. }, .. })) {
             guard.disarm();
         }
@@ -273,7 +273,12 @@ impl Session {
     /// Returns the cleanup that withdraws this session's claim on `name`. The claim may not have
     /// reached the cluster yet.
     pub(crate) fn withdrawal(&self, name: &Bytes, suffix: &Bytes) -> Cleanup {
-        Cleanup::Withdraw { name: name.clone(), session: self.id(), suffix: suffix.clone() }
+        Cleanup::Withdraw {
+            name: name.clone(),
+            session: self.id(),
+            suffix: suffix.clone(),
+            cause: self.lease().gave_up(),
+        }
     }
 
     /// Takes the next sequence number, and a permit to hold while the write is in flight.
@@ -296,7 +301,7 @@ pub(crate) struct WriteNumber<'a> {
 
 impl Inner {
     fn closing(&self) -> Cleanup {
-        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl }
+        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl, cause: self.lease.gave_up() }
     }
 
     fn close_soon(&self) {

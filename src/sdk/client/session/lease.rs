@@ -18,7 +18,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::call::{Moment, Pulse, SessionId, Token};
+use crate::{
+    call::{Moment, Pulse, SessionId, Token},
+    wire::GaveUp,
+};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
 /// The longest time that `limit_renewals` honours. A longer time could overflow the clocks.
@@ -220,6 +223,14 @@ impl Lease {
     pub(crate) fn over(&self) -> Option<Loss> {
         self.remaining();
         self.state.lock().over
+    }
+
+    /// Says why the holder has lost its claims by its own clock, which the cluster can't know.
+    pub(crate) fn gave_up(&self) -> Option<GaveUp> {
+        if self.until_limit() == Some(Duration::ZERO) {
+            return Some(GaveUp::MaxHold);
+        }
+        (self.over() == Some(Loss::Lapsed)).then_some(GaveUp::Unrenewed)
     }
 
     /// Extends the lease for an acknowledged renewal that was sent at `sent`.

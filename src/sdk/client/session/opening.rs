@@ -71,7 +71,7 @@ impl Client {
                 unanswered.disarm();
             }
             if is_refused && !failure.repeated {
-                drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl }));
+                drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl, cause: None }));
             }
             not_opened(failure)
         })?;

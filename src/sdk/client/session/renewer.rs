@@ -392,7 +392,7 @@ impl Renewer {
                 && let Some(cleanups) = cleanups.upgrade()
             {
                 let ttl = entry.lease.ttl;
-                let _ = cleanups.send(Cleanup::Close { session: *id, ttl });
+                let _ = cleanups.send(Cleanup::Close { session: *id, ttl, cause: entry.lease.gave_up() });
             }
             over.is_some() || hangs(&entry.lease, self.max_blocking)
         });

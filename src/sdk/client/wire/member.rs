@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status, transport::Endpoint};
 use super::{
     address::Address,
     dial::{self, Caller, Channel, Dialer, Lookup},
+    gave_up::GaveUp,
     links::{Links, OpenWatch},
     millis::millis,
     progress::Progress,
@@ -185,10 +186,27 @@ impl Member {
             } else {
                 (self.channel(), timeout)
             };
-            let over_grpc = |request, caller| over_grpc(channel.clone(), request, Some(timeout), caller);
+            let over_grpc = |request, caller| over_grpc(channel.clone(), Request::new(request), Some(timeout), caller);
             dial::send(&self.address, request, over_grpc).await
         };
         asked.boxed()
+    }
+
+    /// Like [`Member::ask`], for a close or a release. One with a cause uses gRPC, because a call
+    /// on a link has no metadata.
+    pub(crate) fn release<Q: UnaryRequest>(
+        &self,
+        request: Q,
+        cause: Option<GaveUp>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Q::Answer, Status>> {
+        let Some(cause) = cause else { return self.ask(request, timeout) };
+        let over_grpc = move |request, caller| {
+            let mut request = Request::new(request);
+            cause.mark(&mut request);
+            over_grpc(self.channel(), request, Some(timeout), caller)
+        };
+        dial::send(&self.address, request, over_grpc).boxed()
     }
 
     /// Makes a call that may stay open for a long time. Uses the link while it has capacity, and
@@ -205,7 +223,8 @@ impl Member {
             return answer;
         }
         let call = self.long();
-        dial::wait(&self.address, |caller| over_grpc(call.channel.clone(), request, timeout, caller)).await
+        dial::wait(&self.address, |caller| over_grpc(call.channel.clone(), Request::new(request), timeout, caller))
+            .await
     }
 
     /// Opens a watch on its own link, or over gRPC if no link is available.
@@ -274,11 +293,10 @@ impl Drop for Upload<'_> {
 
 async fn over_grpc<Q: UnaryRequest>(
     channel: Channel,
-    request: Q,
+    mut request: Request<Q>,
     timeout: Option<Duration>,
     caller: Caller,
 ) -> Result<Q::Answer, Status> {
-    let mut request = Request::new(request);
     if let Some(timeout) = timeout {
         request.set_timeout(Duration::from_millis(millis(timeout)));
     }

@@ -14,6 +14,7 @@ mod credentials;
 #[cfg_attr(madsim, path = "simulated.rs")]
 mod dial;
 mod failure;
+mod gave_up;
 mod header;
 mod links;
 mod member;
@@ -29,6 +30,7 @@ pub use credentials::Credentials;
 pub use dial::TlsOptions;
 pub(crate) use dial::{Dialer, is_untrusted, wants_tls};
 pub(crate) use failure::{NO_ANSWER, describe};
+pub(crate) use gave_up::GaveUp;
 pub(crate) use header::HasHeader;
 pub(crate) use links::is_unsent;
 pub(crate) use member::{LongCall, Member};

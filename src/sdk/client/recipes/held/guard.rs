@@ -184,7 +184,7 @@ impl LockGuard {
             suffix: Bytes::new(),
         };
         let plan = client.write("release", Safety::Idempotent).about(self.session().id(), claim.token);
-        let released = client.call(plan, request).await;
+        let released = client.dispatcher().release(plan, request, self.session().lease().gave_up()).await;
         let is_gone = match &released {
             Ok(_) => true,
             Err(failure) => matches!(failure.error, Error::NotHeld { .. } | Error::SessionLost { .. }),
@@ -204,7 +204,8 @@ impl LockGuard {
         if self.repeated {
             return self.session().withdrawal(&claim.name, &claim.suffix);
         }
-        Cleanup::Release { name: claim.name.clone(), session: self.session().id(), token: claim.token }
+        let cause = self.session().lease().gave_up();
+        Cleanup::Release { name: claim.name.clone(), session: self.session().id(), token: claim.token, cause }
     }
 
     fn not_held(&self, message: &str) -> Error {

@@ -2,6 +2,7 @@
 #![cfg(not(madsim))]
 
 mod calls;
+mod giving_up;
 mod holding;
 mod instances;
 mod levels;
