@@ -174,7 +174,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		select {
 		case answer <- via.invoke(detached, pb.Session_Open_FullMethodName, request, &reply):
 		case <-ctx.Done():
-			client.closeSession(id, 0) // The first close may have overtaken this request.
+			client.closeSession(id, 0, "") // The first close may have overtaken this request.
 		}
 	})
 	err := errRouteEnded
@@ -184,7 +184,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		time.AfterFunc(lingering, cancel)
 	}
 	if err != nil {
-		c.withdrawal = client.closeSession(id, 0)
+		c.withdrawal = client.closeSession(id, 0, "")
 		return err
 	}
 	if reply.Claim == nil {

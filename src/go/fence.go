@@ -56,6 +56,10 @@ func FencePgx[Tag any](ctx context.Context, lock *Lock, tx PgxTx[Tag]) error {
 	return err
 }
 
+func isStaleToken(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "ringfence: stale token")
+}
+
 func checkToken[R any](ctx context.Context, l *Lock, exec func(context.Context, string, ...any) (R, error), database Database) error {
 	if l.claim.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE {
 		return invalid("a fence needs an exclusive lock, because shared holders would refuse each other")
@@ -77,7 +81,7 @@ func checkToken[R any](ctx context.Context, l *Lock, exec func(context.Context, 
 	// database/sql has no portable error codes.
 	switch {
 	case err == nil:
-	case strings.Contains(err.Error(), "ringfence: stale token"):
+	case isStaleToken(err):
 		l.lose(err)
 	case strings.Contains(err.Error(), "ringfence_fence") && strings.Contains(err.Error(), "exist"):
 		return fmt.Errorf("ringfence: install the output of `ringfence fence sql %s`: %w", database, err)

@@ -147,7 +147,7 @@ func (l *Lock) finish(release bool) {
 		l.loss = l.Err()
 		l.end(ErrReleased)
 		if release {
-			l.released = l.claim.session.close()
+			l.released = l.claim.session.closeAfter(context.Cause(l.writable))
 		}
 		l.claim.client.users.Done()
 	})

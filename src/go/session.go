@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	pb "ringfence/ringfencepb"
 )
 
@@ -149,9 +151,25 @@ func (s *session) leave() {
 	s.client.renewer.remove(s)
 }
 
-func (s *session) close() <-chan closing {
+func (s *session) close() <-chan closing { return s.closeAfter(s.check()) }
+
+// closeAfter closes the session of a hold that has ended for this reason.
+func (s *session) closeAfter(reason error) <-chan closing {
 	s.leave()
-	return s.client.closeSession(s.id, s.ttl)
+	return s.client.closeSession(s.id, s.ttl, gaveUp(reason))
+}
+
+// gaveUp names a loss that only the holder knows of, for the lock's history. Otherwise it is "".
+func gaveUp(reason error) string {
+	switch {
+	case errors.Is(reason, errLeaseOver):
+		return "unrenewed"
+	case errors.Is(reason, errHeldTooLong):
+		return "max-hold"
+	case isStaleToken(reason):
+		return "stale-token"
+	}
+	return ""
 }
 
 type closing struct {
@@ -162,13 +180,16 @@ type closing struct {
 
 // closeSession closes a session in the background, through any outage. If the login is stale, it
 // reports that, and tries again with each new token while the session may last.
-func (c *Client) closeSession(id uint64, ttl time.Duration) <-chan closing {
+func (c *Client) closeSession(id uint64, ttl time.Duration, cause string) <-chan closing {
 	result := make(chan closing, 1)
 	c.closes.Go(func() {
 		var reply pb.SessionCloseResponse
 		var attempts int
 		attempt := func(ctx context.Context, via *route) error {
 			attempts++
+			if cause != "" {
+				ctx = metadata.AppendToOutgoingContext(ctx, "ringfence-gave-up", cause)
+			}
 			return via.invoke(ctx, pb.Session_Close_FullMethodName, &pb.SessionCloseRequest{SessionId: id}, &reply)
 		}
 		used, _ := c.token.read(time.Second)

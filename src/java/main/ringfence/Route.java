@@ -1,5 +1,6 @@
 package ringfence;
 
+import io.grpc.Metadata;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
@@ -11,6 +12,9 @@ import ringfence.v1.Common.ResponseHeader;
  */
 record Route(
     Link link, long member, boolean isDirect, History history, TokenFile token, Ending ending) {
+  private static final Metadata.Key<String> GAVE_UP =
+      Metadata.Key.of("ringfence-gave-up", Metadata.ASCII_STRING_MARSHALLER);
+
   /** One cluster, until it is replaced or goes back. Revisions compare only within it. */
   static final class History {
     final long cluster;
@@ -58,6 +62,15 @@ record Route(
   /** Starts a call that may outlive the route. */
   <Q, A> CompletableFuture<A> send(Rpc<Q, A> rpc, Q request) {
     return rpc.send(link.channel, token.headers(), request, this::accept);
+  }
+
+  /** Like {@link #send}, but says why the holder gave up, unless the cause is empty. */
+  <Q, A> CompletableFuture<A> sendWithCause(Rpc<Q, A> rpc, Q request, String cause) {
+    Metadata headers = token.headers();
+    if (!cause.isEmpty()) {
+      headers.put(GAVE_UP, cause);
+    }
+    return rpc.send(link.channel, headers, request, this::accept);
   }
 
   /** Like {@link #send}, but doesn't wait behind a transfer. */

@@ -89,6 +89,16 @@ final class Session {
     return !ending.isOver();
   }
 
+  /** Names a loss that only the holder knows of, for the lock's history. Otherwise it is empty. */
+  String gaveUp() {
+    String cause = String.valueOf(ending.cause());
+    return switch (cause) {
+      case LEASE_OVER -> "unrenewed";
+      case HELD_TOO_LONG -> "max-hold";
+      default -> cause.contains("ringfence: stale token") ? "stale-token" : "";
+    };
+  }
+
   void extend(Moment sent) {
     if (isAlive()) {
       synchronized (this) {

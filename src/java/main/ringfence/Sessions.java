@@ -190,7 +190,8 @@ final class Sessions {
   }
 
   CompletableFuture<Boolean> close(Session session) {
-    var closed = close(session.id, Limit.of(Duration.ofNanos(session.ttlNanos), calls.open));
+    Limit life = Limit.of(Duration.ofNanos(session.ttlNanos), calls.open);
+    var closed = close(session.id, session.gaveUp(), life);
     session.ending.end("its session was closed");
     alive.remove(session);
     return closed;
@@ -198,14 +199,14 @@ final class Sessions {
 
   /** Closes a session that may never have opened. */
   CompletableFuture<Boolean> close(long id) {
-    return close(id, Limit.of(Duration.ZERO));
+    return close(id, "", Limit.of(Duration.ZERO));
   }
 
   /**
    * Closes a session through any outage. If the login is stale, it tries again with each new token
    * while the session may last. The result is true if the session surely had no claim left.
    */
-  private CompletableFuture<Boolean> close(long id, Limit life) {
+  private CompletableFuture<Boolean> close(long id, String cause, Limit life) {
     String token = calls.token.current();
     var request = SessionCloseRequest.newBuilder().setSessionId(id).build();
     var attempts = new AtomicInteger();
@@ -214,7 +215,7 @@ final class Sessions {
             Limit.until(),
             route -> {
               attempts.incrementAndGet();
-              return route.send(Rpc.CLOSE, request);
+              return route.sendWithCause(Rpc.CLOSE, request, cause);
             });
     return track(
         call.handle(
@@ -222,7 +223,7 @@ final class Sessions {
               if (error != null && !Failure.SESSION_GONE.contains(Failure.of(error).reason())) {
                 if (!Failure.of(error).isForbidden() || !life.isPastDeadline()) {
                   LOG.warn("a session may stay until its TTL: {}", Failure.of(error).message());
-                  closeWithNewToken(id, life, token);
+                  closeWithNewToken(id, cause, life, token);
                 }
                 return false;
               }
@@ -230,11 +231,12 @@ final class Sessions {
             }));
   }
 
-  private void closeWithNewToken(long id, Limit life, String refused) {
+  private void closeWithNewToken(long id, String cause, Limit life, String refused) {
     if (!calls.token.current().equals(refused)) {
-      close(id, life);
+      close(id, cause, life);
     } else if (!life.isOver()) {
-      calls.after(Claimant.REFUSAL_PAUSE.toNanos(), () -> closeWithNewToken(id, life, refused));
+      calls.after(
+          Claimant.REFUSAL_PAUSE.toNanos(), () -> closeWithNewToken(id, cause, life, refused));
     }
   }
 
