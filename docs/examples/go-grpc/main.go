@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"math/rand/v2"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -23,18 +25,20 @@ var (
 	members    []*grpc.ClientConn
 	validUntil atomic.Pointer[time.Time]
 	// The end of the work cancels the poll, so that the release need not wait for it.
-	working, finish = context.WithCancel(context.Background())
+	working, finish = context.WithCancelCause(context.Background())
+	errLost         = errors.New("the lock is lost")
 )
 
 func work(token uint64) {
 	for step := 1; step <= 10; step++ {
 		if time.Now().After(*validUntil.Load()) {
-			log.Fatal("the lock is lost")
+			finish(errLost)
+			return
 		}
 		fmt.Printf("step %d with token %d\n", step, token) // Your work.
 		time.Sleep(300 * time.Millisecond)
 	}
-	finish()
+	finish(nil)
 }
 
 // call tries the members in turn, until one answers or ctx ends.
@@ -78,7 +82,7 @@ func main() {
 				return err
 			}
 			if answer.State == pb.HoldState_HOLD_STATE_LOST {
-				log.Fatal("the lock is lost")
+				log.Fatal(errLost)
 			}
 			validUntil.Store(new(sent.Add(time.Duration(answer.ValidMs) * time.Millisecond)))
 			if answer.State == pb.HoldState_HOLD_STATE_HELD && request.State != answer.State {
@@ -88,8 +92,19 @@ func main() {
 			return nil
 		})
 	}
-	call(context.Background(), func(ctx context.Context, member *grpc.ClientConn) error {
+	closing := context.Background()
+	isLost := context.Cause(working) == errLost
+	if isLost {
+		// The cluster may be out of reach, so the attempts to say why have a limit.
+		limited, cancel := context.WithTimeout(closing, 5*time.Second)
+		defer cancel()
+		closing = metadata.AppendToOutgoingContext(limited, "ringfence-gave-up", "unrenewed")
+	}
+	call(closing, func(ctx context.Context, member *grpc.ClientConn) error {
 		_, err := pb.NewSessionClient(member).Close(ctx, &pb.SessionCloseRequest{SessionId: request.HolderId})
 		return err
 	})
+	if isLost {
+		log.Fatal(errLost)
+	}
 }

@@ -15,9 +15,14 @@ class Hold(threading.Thread):
         super().__init__(daemon=True)
         self.request = lock_pb2.LockHoldRequest(name=name, holder_id=secrets.randbits(63), ttl_ms=ttl_ms, value=value)
         self.members, self.valid_until, self.over, self.timeout = members, 0.0, False, 1.0
+        self.cause: list[tuple[str, str]] = []
 
     def held(self) -> bool:
-        return not self.over and monotonic() < self.valid_until
+        is_valid = monotonic() < self.valid_until
+        if not self.over and self.request.state == lock_pb2.HOLD_STATE_HELD:
+            # After a failed check, the close tells `lock history` of the loss.
+            self.cause = [] if is_valid else [("ringfence-gave-up", "unrenewed")]
+        return not self.over and is_valid
 
     def release(self) -> None:
         self.over = True
@@ -26,7 +31,7 @@ class Hold(threading.Thread):
 
     def close(self, member: grpc.Channel) -> None:
         request = session_pb2.SessionCloseRequest(session_id=self.request.holder_id)
-        session_pb2_grpc.SessionStub(member).Close(request, timeout=self.timeout)
+        session_pb2_grpc.SessionStub(member).Close(request, timeout=self.timeout, metadata=self.cause)
 
     def run(self) -> None:
         while True:

@@ -2,8 +2,10 @@ import static io.grpc.Status.Code.*;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import io.grpc.*;
+import io.grpc.stub.MetadataUtils;
 import java.security.SecureRandom;
 import java.util.*;
+import java.util.concurrent.Executors;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BiConsumer;
 import ringfence.v1.*;
@@ -15,6 +17,7 @@ public class Locked {
         Set.of(INVALID_ARGUMENT, FAILED_PRECONDITION, PERMISSION_DENIED, UNAUTHENTICATED, UNIMPLEMENTED);
     static final List<ManagedChannel> members = new ArrayList<>();
     static volatile long validUntil;
+    static volatile boolean isLost;
     // The end of the work cancels the poll, so that the release need not wait for it.
     static final Context.CancellableContext working = Context.ROOT.withCancellation();
 
@@ -22,7 +25,8 @@ public class Locked {
         for (int step = 1; step <= 10; step++) {
             if (System.nanoTime() - validUntil >= 0) {
                 System.err.println("the lock is lost");
-                System.exit(1);
+                isLost = true;
+                return;
             }
             System.out.println("step " + step + " with token " + token); // Your work.
             LockSupport.parkNanos(300_000_000);
@@ -75,8 +79,16 @@ public class Locked {
         }
         working.detach(outside);
         work.join();
+        var cause = new Metadata();
+        if (isLost) {
+            cause.put(Metadata.Key.of("ringfence-gave-up", Metadata.ASCII_STRING_MARSHALLER), "unrenewed");
+            // The cluster may be out of reach, so the attempts to say why have a limit.
+            Executors.newSingleThreadScheduledExecutor().schedule(() -> System.exit(1), 5000, MILLISECONDS);
+        }
         var close = SessionCloseRequest.newBuilder().setSessionId(request.getHolderId()).build();
         call((member, timeout) -> SessionGrpc.newBlockingStub(member)
+            .withInterceptors(MetadataUtils.newAttachHeadersInterceptor(cause))
             .withDeadlineAfter(timeout, MILLISECONDS).close(close));
+        if (isLost) System.exit(1);
     }
 }

@@ -30,11 +30,11 @@ class Login:
 
     def __getattr__(self, kind: str) -> Any:
         file = os.environ.get("RINGFENCE_CREDENTIALS")
-        metadata = [("authorization", f"Bearer {Path(file).read_text().strip()}")] if file else []
+        login = [("authorization", f"Bearer {Path(file).read_text().strip()}")] if file else []
 
         def method(*words: Any, **named: Any) -> Any:
             call = getattr(self.channel, kind)(*words, **named)
-            return lambda request, timeout: call(request, timeout=timeout, metadata=metadata)
+            return lambda request, timeout, metadata=(): call(request, timeout=timeout, metadata=[*login, *metadata])
 
         return method
 

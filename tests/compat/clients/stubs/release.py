@@ -16,7 +16,7 @@ class SilentMember:
         polling.set()
         threading.Event().wait()
 
-    def close(self, _request: object, timeout: float) -> None:
+    def close(self, _request: object, timeout: float, metadata: object) -> None:
         closed.set()
 
 
