@@ -2,11 +2,13 @@
 package ringfence_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -62,6 +64,18 @@ func TestTheLongestHoldFreesTheLockOfAHungJob(t *testing.T) {
 	is(t, errorOf(hung.KV().Put(ctx, "key", nil)), ringfence.ErrLockLost, "longest hold")
 	is(t, must(client.Lock(ctx, "job", long)).Release(), nil)
 	is(t, hung.Release(), ringfence.ErrLockLost, "longest hold")
+}
+
+func TestTheHistoryShowsTheLongestHoldAsALoss(t *testing.T) {
+	server := ringfencetest.Start(t)
+	ctx, client := t.Context(), server.Client()
+	late := must(client.Lock(ctx, "job", long, ringfence.WithMaxHold(time.Millisecond)))
+	<-late.Context().Done()
+	is(t, late.Release(), ringfence.ErrLockLost)
+	is(t, must(client.Lock(ctx, "job", long, ringfence.WithMaxHold(time.Hour))).Release(), nil)
+	cli := cmp.Or(os.Getenv("RINGFENCE_CLI"), "ringfence")
+	lost := must(exec.Command(cli, "--json", "--timeout=60s", "--endpoints", server.Endpoint(), "lock", "history").Output())
+	equal(t, strings.Count(string(lost), `"max-hold"`), 1)
 }
 
 func TestARegisteredKeyLivesAsLongAsItsClient(t *testing.T) {

@@ -1,6 +1,7 @@
 // Tests hold limits, sets of locks, and priorities. No lock is released under running work.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { afterEach, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { LockHeldError, LockLostError, WaitTimeoutError } from "ringfence";
@@ -34,6 +35,15 @@ test("a hold limit ends the work, and releases after it, even through a close", 
   };
   await endsLost(client.withLock("a", { ttl, maxHold: 200 }, work), /longer than its limit/);
   assert.deepEqual(await other.holders("a"), []);
+});
+
+test("the history shows a hold limit as a loss", async () => {
+  const late = client.withLock("a", { ttl, maxHold: 200 }, (lock) => lock.sleep());
+  await assert.rejects(late, LockLostError);
+  await client.withLock("a", { ttl, maxHold: ttl }, () => {});
+  const words = ["--json", "--timeout=60s", "--endpoints", server.endpoint, "lock", "history"];
+  const { holds } = JSON.parse(execFileSync(process.env.RINGFENCE_CLI, words));
+  assert.equal(holds.map((hold) => hold.reason).join(), "max-hold");
 });
 
 test("hung work loses its lock to the lease", async () => {

@@ -28,6 +28,17 @@ def test_a_hold_limit_interrupts_the_block_and_releases_after_it(client, name):
     assert client.once(name, lambda: None, max_hold=LONG_TTL)
 
 
+def test_the_history_shows_a_hold_limit_as_a_loss(client, cluster, name):
+    with (
+        pytest.raises(ringfence.LockLostError),
+        client.lock(name, ttl=LONG_TTL, max_hold=0.2) as lock,
+    ):
+        lock.sleep()
+    client.lock(name, ttl=LONG_TTL, max_hold=LONG_TTL).acquire().release()
+    [history] = cluster.ask("lock", "history", name, "--lost")
+    assert [hold["reason"] for hold in history["holds"]] == ["max-hold"]
+
+
 def test_a_hung_holder_loses_its_lock_to_the_lease(client, name, python):
     holder = python("""
         import ringfence, time

@@ -42,13 +42,20 @@ const work = async (term, chore) => {
 };
 
 /** @type {(term: Lock) => Promise<void>} */
-const serve = (term) =>
-  client.withLock("node-chore", { ...options, signal: term.signal }, (chore) => work(term, chore));
+const serve = async (term) => {
+  const { token, signal } = term;
+  try {
+    await client.withLock("node-chore", { ...options, signal }, (chore) => work(term, chore));
+  } finally {
+    if (!term.held) console.log(`lost ${token}`);
+  }
+};
 
 const lead = async () => {
+  const ttl = Number(process.env.TERM_TTL_S) * 1000;
   while (!stop.signal.aborted) {
     try {
-      await client.election("boss").whileLeading({ ...options, value: "node" }, serve);
+      await client.election("boss").whileLeading({ ...options, ttl, value: "node" }, serve);
       return;
     } catch (error) {
       if (error instanceof RingfenceError) throw error;

@@ -45,11 +45,21 @@ async def work(term: Lock) -> None:
             await asyncio.wait_for(asyncio.sleep(0.02), 600)
 
 
+async def serve(client: Client, term: Lock) -> None:
+    token = term.token
+    try:
+        async with client.lock("python-chore", ttl=3):
+            await work(term)
+    finally:
+        if not term.held:
+            say("lost", token)
+
+
 async def lead(client: Client) -> None:
-    async for term in client.election("boss").lead("python", ttl=3):
+    async for term in client.election("boss").lead("python", ttl=int(os.environ["TERM_TTL_S"])):
         try:
-            async with term, client.lock("python-chore", ttl=3):
-                await work(term)
+            async with term:
+                await serve(client, term)
         except (JobError, psycopg.Error) as error:
             say("failed:", error)
             await asyncio.sleep(0.5)

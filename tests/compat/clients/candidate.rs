@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use ringfence_client::{CampaignError, Client, HeldLock, Term, WorkError, fence::Database};
+use ringfence_client::{CampaignError, Client, HeldLock, Loss, Term, WorkError, fence::Database};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::sleep,
@@ -21,7 +21,8 @@ pub async fn run(database: &str) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())?;
     let stop = async move { terminate.recv().await }.shared();
     let client = Client::from_environment()?;
-    let candidate = || client.election("boss").candidate().value("rust").ttl(TTL).until(stop.clone());
+    let ttl = Duration::from_secs(std::env::var("TERM_TTL_S")?.parse()?);
+    let candidate = || client.election("boss").candidate().value("rust").ttl(ttl).until(stop.clone());
     let lead = async {
         while let Err(error) = candidate().while_leading(|term| work(term, database)).await {
             let CampaignError::Work(error) = error else { return Err(error) };
@@ -49,7 +50,14 @@ fn step(what: &str, words: &str, lock: &HeldLock) -> Outcome {
     if Path::new(&std::env::var("FAILING")?).exists() { Err(format!("the {what} failed").into()) } else { Ok(()) }
 }
 
+async fn report_loss(term: Term) {
+    if term.lost().await != Loss::Closed {
+        println!("lost {}", term.token());
+    }
+}
+
 async fn work(term: Term, address: &str) -> Outcome {
+    tokio::spawn(report_loss(term.clone()));
     let (mut database, connection) = tokio_postgres::connect(address, tokio_postgres::NoTls).await?;
     tokio::spawn(connection);
     loop {

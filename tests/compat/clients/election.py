@@ -1,14 +1,15 @@
 """Services in all five languages, which share one election and one periodic `once`.
 
 The leader writes its token to a fenced table. Each period has two seconds. While the file in
-FAILING exists, the leader's work and the job fail. SIGTERM stops a service. It prints these lines,
-with times in microseconds:
+FAILING exists, the leader's work and the job fail. TERM_TTL_S is the election's TTL. SIGTERM stops
+a service. It prints these lines, with times in microseconds:
 
 | Line | When |
 |---|---|
 | leads TOKEN BEFORE AFTER | A leadership check has passed between these times |
 | runs PERIOD TOKEN BEFORE AFTER | The same, for a check of the job's lock |
 | done PERIOD RAN TIME | `once` has returned true or false |
+| lost TOKEN | The candidate has lost this term before it released it |
 """
 
 import itertools
@@ -19,8 +20,10 @@ import signal
 import subprocess
 import time
 from collections import Counter
+from functools import partial
 
 import builds
+import losses
 import periods
 from drivers import Stage
 from sql import Database
@@ -31,7 +34,9 @@ from testbed.proxy import Proxy
 CLIENTS = ["go", "java", "python", "node", "rust"]
 FAULTS = list(itertools.product(["kill", "pause", "cut"], ["candidate", "member"]))
 SERVICE_FAULTS = [("deploy", "candidate"), ("fail", "jobs"), ("kill", "cluster")]
-FAULTS += SERVICE_FAULTS
+FAULTS += [("drop", "candidate"), *SERVICE_FAULTS]
+# No lease of the second length runs out, so each release under it succeeds.
+TTL_S, LONG_TTL_S = 3, 1800
 # A JVM that has run its shutdown hooks still reports the signal.
 CLEAN_EXITS = {"java": 128 + signal.SIGTERM}
 
@@ -51,16 +56,20 @@ class Candidate:
             "RINGFENCE_ENDPOINTS": ",".join(self.proxy.addresses),
             "FAILING": str(stage.directory / "failing"),
         }
+        self.ttl_s = TTL_S
+        # Where each process's lines begin in the log, its id, and its TTL.
+        self.lives: list[tuple[int, int, int]] = []
         self.start()
         stage.cleanups.callback(self.proxy.close)
         stage.cleanups.callback(self.kill)
 
     def start(self) -> None:
         self.started = now()
+        environment = self.environment | {"TERM_TTL_S": str(self.ttl_s)}
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(
-                self.command, env=self.environment, stdout=log, stderr=log
-            )
+            begin = log.tell()
+            self.process = subprocess.Popen(self.command, env=environment, stdout=log, stderr=log)
+        self.lives.append((begin, self.process.pid, self.ttl_s))
 
     def kill(self) -> None:
         self.process.kill()
@@ -75,6 +84,20 @@ class Candidate:
 
     def lines(self, pattern: str) -> list[tuple[str, ...]]:
         return re.findall(f"^{pattern}$", self.log.read_text(), re.MULTILINE)
+
+    def terms(self) -> list[losses.Term]:
+        terms, log = [], self.log.read_bytes()
+        for begin, process, ttl_s in reversed(self.lives):
+            led = set(re.findall(rb"^leads (\d+) ", log[begin:], re.MULTILINE))
+            lost = set(re.findall(rb"^lost (\d+)\n", log[begin:], re.MULTILINE))
+            otherwise = False if ttl_s == LONG_TTL_S else None
+            terms += [losses.Term(int(token), process, True) for token in lost]
+            terms += [losses.Term(int(token), process, otherwise) for token in led - lost]
+            log = log[:begin]
+        return terms
+
+    def tokens(self, *, is_lost: bool | None) -> set[int]:
+        return {term.token for term in self.terms() if term.is_lost is is_lost}
 
     def steps(self) -> list[periods.Step]:
         lines = self.lines(r"runs (\d+) (\d+) (\d{16}) (\d{16})")
@@ -99,6 +122,8 @@ class Candidate:
             self.start()
         elif fault == "pause":
             self.process.send_signal(signal.SIGSTOP)
+        elif fault == "drop":
+            self.proxy.hold_answers()
         else:
             self.proxy.cut()
         time.sleep(seconds)
@@ -168,6 +193,50 @@ def until_each_has_led(members: Members, candidates: dict[str, Candidate]) -> No
         candidate.until_once_returns(begun)
 
 
+def until_each_gives_up(members: Members, candidates: dict[str, Candidate]) -> None:
+    """Drops each leader's answers, until it has lost a term that the cluster would have kept."""
+    harmed: dict[str, set[int]] = {name: set() for name in candidates}
+
+    def harm(name: str, token: int, session: str) -> None:
+        with losses.kept_alive(members, [session]):
+            # A leader resigns in time if its nested lock runs out first. In a pause, both run out.
+            candidates[name].suffer("pause" if harmed[name] else "drop", TTL_S + 0.2)
+            until(f"{name} lets go", lambda: token not in members.queue("boss"))
+        harmed[name].add(token)
+
+    def have_given_up() -> bool:
+        holds = losses.history(members, "boss")
+        closed = {token for token in holds if holds[token]["ended"] not in ("expired", "forced")}
+        lost = {name: one.tokens(is_lost=True) for name, one in candidates.items()}
+        waiting = [name for name in candidates if not harmed[name] & closed & lost[name]]
+        owner = losses.owner(members, "boss")
+        if owner["value"] not in waiting:
+            members.request(0, "DELETE", f"/v1/locks/boss?token={owner['token']}")
+        elif owner["token"] in candidates[owner["value"]].tokens(is_lost=None):
+            harm(owner["value"], owner["token"], owner["session"])
+        return not waiting
+
+    until("each candidate has given a term up", have_given_up)
+
+
+def until_each_resigns(stage: Stage, members: Members, candidates: dict[str, Candidate]) -> None:
+    """A short lease can run out during any release, so only long ones give certain releases."""
+    for candidate in candidates.values():
+        candidate.kill()
+    (stage.directory / "failing").touch()
+    for candidate in candidates.values():
+        candidate.ttl_s = LONG_TTL_S
+        candidate.start()
+
+    def have_resigned() -> bool:
+        ended = set(losses.history(members, "boss"))
+        return all(one.tokens(is_lost=False) & ended for one in candidates.values())
+
+    until("each candidate has resigned", have_resigned, pause_s=0.5)
+    for candidate in candidates.values():
+        candidate.kill()
+
+
 def fail_jobs(stage: Stage, candidates: dict[str, Candidate], seconds: float) -> None:
     (stage.directory / "failing").touch()
     time.sleep(seconds)
@@ -181,6 +250,7 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
     """Causes each kind of fault at least once. RINGFENCE_SEED picks other targets and lengths."""
     same("the checker's verdict on an overlap", overlaps([(1, 1, 2), (2, 3, 4), (1, 5, 6)]), [1])
     periods.check_the_checker()
+    losses.check_the_checker()
     database, members = Database("postgres", stage), stage.cluster(3)
     database.install_fence()
     peers = [Proxy([int(address.split(":")[1])]) for address in members.peers]
@@ -218,9 +288,25 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
             name = owners[0]["value"] if hits_leader else chance.choice(list(candidates))
             candidates[name].suffer(fault, length)
     until_each_has_led(members, candidates)
+    until_each_gives_up(members, candidates)
+    until_each_resigns(stage, members, candidates)
     print(f"faults {dict(faults)}")
     judge_terms(candidates, database)
     judge_periods(candidates)
+    judge_history(candidates, losses.history(members, "boss"))
+
+
+def judge_history(candidates: dict[str, Candidate], holds: losses.History) -> None:
+    terms = [term for one in candidates.values() for term in one.terms()]
+    same("the history's untruths", losses.untruths(terms, holds), [])
+    for name, one in candidates.items():
+        lost = [holds[token] for token in one.tokens(is_lost=True)]
+        same(f"{name} gave a term up", "unrenewed" in [hold["reason"] for hold in lost], True)
+        others = [hold["holder"] for hold in lost if f'value "{name}"' not in hold["holder"]]
+        same(f"the holders that lack the value of {name}", others, [])
+        released, unsure = len(one.tokens(is_lost=False)), len(one.tokens(is_lost=None))
+        ends = dict(Counter(hold["ended"] for hold in lost))
+        print(f"{name} lost {ends}, and released {released}; {unsure} may be either")
 
 
 def judge_periods(candidates: dict[str, Candidate]) -> None:
@@ -249,6 +335,12 @@ def judge_terms(candidates: dict[str, Candidate], database: Database) -> None:
     print(f"terms {terms}; {len(everyone)} checks; {len(tokens)} rows")
 
 
+def has_said_stale(members: Members, candidate: Candidate) -> bool:
+    holds = losses.history(members, "boss")
+    lost = candidate.tokens(is_lost=True) & set(holds)
+    return any(holds[token]["reason"] == "stale-token" for token in lost)
+
+
 def fence(stage: Stage, clients: list[str]) -> None:
     """A leader writes nothing without the routine, or once the database has seen a higher token."""
     members = stage.cluster()
@@ -263,6 +355,7 @@ def fence(stage: Stage, clients: list[str]) -> None:
             until_written(database)
             database.ask("UPDATE ringfence_fences SET token = 999999999; DELETE FROM ledger")
             candidate.until("was lost.*stale token")
+            until(f"{client} says why it gave up", partial(has_said_stale, members, candidate))
             candidate.kill()
             same("the rows of a stale token", database.rows(), 0)
             database.ask(f"DROP TABLE ringfence_fences; DROP {routine} ringfence_fence")

@@ -18,6 +18,7 @@ import campaigns  # noqa: F401 (It adds its scenarios.)
 import election
 import holders
 import libraries
+import losses
 import rust_manual
 import settings
 import storm
@@ -129,6 +130,8 @@ def clients(names: list[str]) -> dict[str, str]:
         if "go" in commands and "control" in parts and title in CONTROLS:
             busy["build etcd's driver"] = partial(builds.go, "versus")
             waiting[f"etcd's client fails {title}"] = partial(control, title)
+    if "rust" in commands and "suite" in parts and "1" in (rules or RULES):
+        waiting["1-giving_up (commands)"] = partial(play, "commands", losses.commands_give_up, {})
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
     if "rust" in commands and "manual" in parts:

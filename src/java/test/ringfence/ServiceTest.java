@@ -10,6 +10,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.UnknownHostException;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -241,6 +242,20 @@ class ServiceTest {
     Lock hung = limited.withTtl(SHORT).acquire();
     job.acquire().close();
     assertThrows(LockLostException.class, hung::close);
+  }
+
+  @Test
+  void historyShowsTheLongestHoldAsLost(TestServer server, Ringfence client) throws Exception {
+    LockRequest job = client.lock("job").withTtl(LONG);
+    assertThrows(
+        LockLostException.class,
+        () -> job.withMaxHold(Duration.ofMillis(100)).run(lock -> Thread.sleep(LONG.toMillis())));
+    job.withMaxHold(LONG).acquire().close();
+    String cli = System.getenv().getOrDefault("RINGFENCE_CLI", "ringfence");
+    var history = new ProcessBuilder(cli, "--json", "--timeout=60s", "lock", "history");
+    history.environment().put("RINGFENCE_ENDPOINTS", server.endpoint());
+    var lost = new String(history.start().getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+    assertEquals(1, lost.split("\"max-hold\"").length - 1, lost);
   }
 
   @Test

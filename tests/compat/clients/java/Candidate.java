@@ -19,14 +19,16 @@ final class Candidate {
   private Candidate() {}
 
   public static void main(String[] arguments) throws InterruptedException {
+    var ttl = Duration.ofSeconds(Long.parseLong(System.getenv("TERM_TTL_S")));
     try (var client = Ringfence.builder().build();
-        var latch = client.election("boss").withTtl(TTL).latch("java")) {
+        var latch = client.election("boss").withTtl(ttl).latch("java")) {
       Runtime.getRuntime().addShutdownHook(new Thread(client::close));
       var scheduler = Executors.newSingleThreadScheduledExecutor();
       scheduler.scheduleWithFixedDelay(() -> callOnce(client), 0, 500, TimeUnit.MILLISECONDS);
       latch.start();
       while (true) {
         Lock term = latch.await();
+        term.onLost(loss -> reportLoss(term, loss));
         try (var connection = DriverManager.getConnection(arguments[0]);
             var statement = connection.createStatement()) {
           connection.setAutoCommit(false);
@@ -46,6 +48,13 @@ final class Candidate {
           Thread.sleep(100);
         }
       }
+    }
+  }
+
+  private static void reportLoss(Lock term, LockLostException loss) {
+    // A shutdown stops the work in the same way, but keeps the lease until the release.
+    if (!loss.getMessage().contains("its client was closed")) {
+      System.out.println("lost " + term.token());
     }
   }
 

@@ -28,6 +28,10 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	termTTL, err := time.ParseDuration(os.Getenv("TERM_TTL_S") + "s")
+	if err != nil {
+		log.Fatal(err)
+	}
 	client, err := ringfence.New()
 	if err != nil {
 		log.Fatal(err)
@@ -38,15 +42,22 @@ func main() {
 	go schedule(ctx, client)
 	for ctx.Err() == nil {
 		err := client.Election("boss").Lead(ctx, "go", func(ctx context.Context, term *ringfence.Lock) error {
+			defer reportLoss(term)
 			return client.WithLock(ctx, "go-chore", func(ctx context.Context, _ *ringfence.Lock) error {
 				return work(ctx, database, term)
 			}, ttl)
-		}, ttl)
+		}, ringfence.WithTTL(termTTL))
 		if ctx.Err() == nil && !errors.Is(err, errWork) {
 			log.Fatal(err)
 		}
 		fmt.Println("failed:", err)
 		time.Sleep(500 * time.Millisecond)
+	}
+}
+
+func reportLoss(term *ringfence.Lock) {
+	if !term.Held() {
+		fmt.Println("lost", term.Token())
 	}
 }
 
