@@ -57,6 +57,8 @@ class Candidate:
             "FAILING": str(stage.directory / "failing"),
         }
         self.ttl_s = TTL_S
+        # When the operator first asked to release each token by force.
+        self.deposed: dict[int, int] = {}
         # Where each process's lines begin in the log, its id, and its TTL.
         self.lives: list[tuple[int, int, int]] = []
         self.start()
@@ -81,6 +83,15 @@ class Candidate:
     def checks(self) -> list[tuple[int, ...]]:
         lines = self.lines(r"leads (\d+) (\d{16}) (\d{16})")
         return [tuple(map(int, line)) for line in lines]
+
+    def depose(self, members: Members, token: int) -> None:
+        self.deposed.setdefault(token, now())
+        # The term may have ended by itself.
+        members.request(0, "DELETE", f"/v1/locks/boss?token={token}")
+
+    def leased_checks(self) -> list[tuple[int, ...]]:
+        """A forced release doesn't wait for the lease, so the successor may hear of it first."""
+        return [one for one in self.checks() if one[1] < self.deposed.get(one[0], float("inf"))]
 
     def lines(self, pattern: str) -> list[tuple[str, ...]]:
         return re.findall(f"^{pattern}$", self.log.read_text(), re.MULTILINE)
@@ -183,8 +194,7 @@ def until_each_has_led(members: Members, candidates: dict[str, Candidate]) -> No
         for owner in members.api("GET", "locks/boss")["owners"]:
             if any(check[1] > begun for check in candidates[owner["value"]].checks()[-1:]):
                 waiting.discard(owner["value"])
-                # The term may have ended by itself.
-                members.request(0, "DELETE", f"/v1/locks/boss?token={owner['token']}")
+                candidates[owner["value"]].depose(members, owner["token"])
         return not waiting
 
     until("each candidate has led", depose)
@@ -211,7 +221,7 @@ def until_each_gives_up(members: Members, candidates: dict[str, Candidate]) -> N
         waiting = [name for name in candidates if not harmed[name] & closed & lost[name]]
         owner = losses.owner(members, "boss")
         if owner["value"] not in waiting:
-            members.request(0, "DELETE", f"/v1/locks/boss?token={owner['token']}")
+            candidates[owner["value"]].depose(members, owner["token"])
         elif owner["token"] in candidates[owner["value"]].tokens(is_lost=None):
             harm(owner["value"], owner["token"], owner["session"])
         return not waiting
@@ -321,7 +331,7 @@ def judge_periods(candidates: dict[str, Candidate]) -> None:
 
 
 def judge_terms(candidates: dict[str, Candidate], database: Database) -> None:
-    checks = {name: candidate.checks() for name, candidate in candidates.items()}
+    checks = {name: candidate.leased_checks() for name, candidate in candidates.items()}
     everyone, tokens = list(itertools.chain(*checks.values())), database.tokens()
     same("checks were recorded", bool(everyone), True)
     same("the tokens that overlapped a successor", overlaps(everyone), [])
