@@ -226,7 +226,7 @@ def until_each_gives_up(members: Members, candidates: dict[str, Candidate]) -> N
             harm(owner["value"], owner["token"], owner["session"])
         return not waiting
 
-    until("each candidate has given a term up", have_given_up)
+    until("each has given a term up", have_given_up, patience_s=PATIENCE_S * len(candidates))
 
 
 def until_each_resigns(stage: Stage, members: Members, candidates: dict[str, Candidate]) -> None:
