@@ -84,12 +84,17 @@ class Cluster:
         return int(self.servers.api("GET", "cluster")["term"])
 
     def pause(self, members: Iterable[int], seconds: float) -> None:
+        with self.paused(members):
+            time.sleep(seconds)
+
+    @contextmanager
+    def paused(self, members: Iterable[int]) -> Iterator[None]:
         with ExitStack() as resume:
             for member in members:
                 process = self.servers.processes[member]
                 process.send_signal(signal.SIGSTOP)
                 resume.callback(process.send_signal, signal.SIGCONT)
-            time.sleep(seconds)
+            yield
 
     def lose_packets(self, seconds: float) -> None:
         with firewall(f"INPUT {self.between_members} -j DROP"):

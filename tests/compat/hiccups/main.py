@@ -13,6 +13,7 @@ from pathlib import Path
 
 import leases
 import readers
+import silence
 from callers import IDLE
 from clusters import HICCUPS, Cluster
 from sweep import is_excused, strike, sweep
@@ -40,6 +41,7 @@ def sample() -> None:
             same(hiccup, [it.error for it in failed if not is_excused(it, has_election)], [])
         failed, _ = strike(cluster, "Packets are lost", 2.5)
         same("closed ZooKeeper connections", [it.error for it in failed if it.what == IDLE], [])
+        silence.check(cluster)
     with configured("ringfence", 1) as cluster:
         cluster.start()
         readers.check(cluster)
