@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use http::HeaderMap;
+use ringfence_proto::IMPATIENT;
 use ringfence_service::{Interest, Patience};
 use tokio::time::timeout;
 use tonic::Status;
@@ -23,7 +24,7 @@ pub async fn within<T>(time: Option<Duration>, answer: impl Future<Output = T>, 
 
 /// Reads how long a request's caller waits: in all, and on a member that is cut off.
 pub fn interest(headers: &HeaderMap) -> Interest {
-    let is_impatient = headers.get(ringfence_proto::IMPATIENT).is_some_and(|value| value == "true");
+    let is_impatient = headers.get(IMPATIENT).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
     Interest::lasting(time(headers)).with_patience(if is_impatient { Patience::NONE } else { Patience::default() })
 }
 
@@ -71,6 +72,17 @@ mod tests {
     fn a_malformed_timeout_is_no_limit() {
         for text in ["", "5", "m", "-5m", "5.5m", "5 m", "5x", "123456789S", "+5m"] {
             assert_eq!(of(text), None, "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_caller_that_says_so_is_impatient() {
+        let patience = async |headers: &HeaderMap| interest(headers).scope(async { Patience::current() }).await;
+        let mut headers = HeaderMap::new();
+        assert_eq!(patience(&headers).await, Patience::default());
+        for (text, expected) in [("true", Patience::NONE), ("True", Patience::NONE), ("false", Patience::default())] {
+            headers.insert("ringfence-impatient", text.parse().unwrap());
+            assert_eq!(patience(&headers).await, expected, "{text}");
         }
     }
 
