@@ -41,6 +41,7 @@ def sample() -> None:
             same(hiccup, [it.error for it in failed if not is_excused(it, has_election)], [])
         failed, _ = strike(cluster, "Packets are lost", 2.5)
         same("closed ZooKeeper connections", [it.error for it in failed if it.what == IDLE], [])
+        same("wrong reasons", [it.error for it in failed if "stopping" in it.error], [])
         silence.check(cluster)
     with configured("ringfence", 1) as cluster:
         cluster.start()

@@ -162,7 +162,7 @@ impl ResponseStream {
             }
             tokio::select! {
                 biased;
-                why = &mut self.leaves => self.farewell = Some(self.session.farewell(&why.to_string())),
+                why = &mut self.leaves => self.farewell = Some(self.session.farewell(why)),
                 said = self.session.next() => match said {
                     ControlFlow::Continue(Some(answer)) => return Some(Ok(answer)),
                     ControlFlow::Continue(None) => {}
@@ -412,12 +412,12 @@ impl Session {
 
     /// Cancels every watch, and returns the cancellation messages, followed by the stream's final
     /// status.
-    fn farewell(&mut self, why: &str) -> VecDeque<Sent> {
+    fn farewell(&mut self, why: Leaving) -> VecDeque<Sent> {
         let words = self.open.watches.iter().map(|(&id, open)| {
-            let canceled = canceled(Reason::Unavailable, why, open.resume_revision());
+            let canceled = canceled(Reason::Unavailable, &why.to_string(), open.resume_revision());
             Ok(self.answer(id, Answer::Canceled(canceled)))
         });
-        let words = words.chain([Err(errors::stopping())]).collect();
+        let words = words.chain([Err(errors::status(why.into()))]).collect();
         self.open.watches.clear();
         words
     }
