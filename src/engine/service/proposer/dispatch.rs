@@ -102,7 +102,7 @@ type Flights = FuturesUnordered<BoxFuture<'static, (Flight, bool)>>;
 /// Sends batches under this leadership. Never returns.
 async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: &mut Flights) {
     let queue = inner.lanes.of(kind);
-    let (mut pace, mut retry_at) = (Pace::default(), Instant::now());
+    let (mut pace, mut resume_at) = (Pace::default(), Instant::now());
     let (mut unanswered, mut in_flight) = (VecDeque::<Flight>::new(), Size::default());
     loop {
         // Register first, so that a clock that starts after the check still ends the wait.
@@ -118,7 +118,7 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
             Some(_) if in_flight.fills(WINDOW) || (is_silent && !is_full) => None,
             Some(way) => {
                 let paced = pace.next_at(unanswered.len(), now).filter(|_| !is_full);
-                let wake_at = paced.max(inner.pauses.catch_up_end()).max((retry_at > now).then_some(retry_at));
+                let wake_at = paced.max(inner.pauses.catch_up_end()).max((resume_at > now).then_some(resume_at));
                 if wake_at.is_none() {
                     let batch = gather(inner, kind, &way);
                     if let Some(size) = batch.iter().map(Group::size).reduce(|sum, size| sum + size) {
@@ -138,9 +138,13 @@ async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: 
             Some((flight, is_done)) = flights.next() => {
                 unanswered.iter().position(|other| *other == flight).and_then(|place| unanswered.remove(place));
                 in_flight = in_flight - flight.size;
-                match is_done {
-                    true => pace.answered(flight.size.requests, flight.sent.elapsed()),
-                    false => retry_at = Instant::now() + BACK_OFF,
+                let took = flight.sent.elapsed();
+                if is_done {
+                    pace.answered(flight.size.requests, took);
+                }
+                let pause = if is_done { cost::rest_after(flight.size.keys, took) } else { Some(BACK_OFF) };
+                if let Some(pause) = pause {
+                    resume_at = Instant::now() + pause;
                 }
             }
             // tokio runs a woken task next, so the first write of a burst would leave alone.

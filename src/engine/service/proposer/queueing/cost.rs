@@ -3,6 +3,8 @@
 //! A request of a few bytes can sort or delete a million keys. No renewal overtakes it in the log,
 //! so a lane keeps only a bounded cost in flight.
 
+use std::time::Duration;
+
 use ringfence_core::{
     Command, Op, Request, Span, Txn,
     query::{Select, Sort},
@@ -13,6 +15,17 @@ use ringfence_replica::Replica;
 pub const KEYS_MAX: usize = 32_768;
 /// Counting takes time too, so it stops here. Such requests cost [`KEYS_MAX`], and travel alone.
 const COUNTED_MAX: usize = 4096;
+/// A costly batch that took less than this has delayed nobody much.
+const SLOW: Duration = Duration::from_millis(20);
+const REST_MAX: Duration = Duration::from_millis(100);
+
+/// How long a lane rests after a batch that visited these keys in this time.
+///
+/// Nobody can read the state while an entry is applied, and a renewal reads it several times on its
+/// way. If costly entries followed each other closely, the renewal would wait for one at each read.
+pub fn rest_after(keys: usize, took: Duration) -> Option<Duration> {
+    (keys >= KEYS_MAX && took >= SLOW).then(|| (took / 4).min(REST_MAX))
+}
 
 /// Counts the keys that these requests visit without naming them, in this member's state.
 pub fn keys_visited(requests: &[Request], replica: &Replica) -> usize {
@@ -50,9 +63,30 @@ fn in_txn(txn: &Txn, replica: &Replica, counted: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use ringfence_core::{SessionId, query::Range};
+    use tokio::time::sleep;
 
     use super::*;
     use crate::fake::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lane_rests_between_slow_requests_only_if_they_are_costly() {
+        for (prefix, before_the_rest_ends) in [("many/", 1), ("few/", 2)] {
+            let cluster = fake_cluster(ME, 0);
+            cluster.apply((0..COUNTED_MAX).map(|number| put(&format!("many/{number}"))));
+            let before = cluster.fake.batches().len();
+            let request = txn([Op::Range(Range::new(Select::Span(Span::Prefix(prefix.into()))))]);
+            let first = cluster.spawn(request.clone());
+            sleep(4 * REST_MAX).await;
+            cluster.fake.proposal_permits.add_permits(2);
+            first.await.unwrap().unwrap().unwrap();
+
+            let _second = cluster.spawn(request);
+            sleep(REST_MAX / 2).await;
+            assert_eq!(cluster.fake.batches().len() - before, before_the_rest_ends, "{prefix}");
+            sleep(REST_MAX).await;
+            assert_eq!(cluster.fake.batches().len() - before, 2, "{prefix}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_renewal_finds_one_costly_request_ahead_of_it() {
