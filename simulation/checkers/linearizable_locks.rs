@@ -141,7 +141,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             | Action::SetPermits { lock, .. }
             | Action::ForceRelease { lock, .. }
             | Action::FencedPut { lock, .. } => locks.entry(lock).or_default().push(call),
-            Action::CloseSession { session } if !matches!(call.ended, Ended::Refused(_)) => {
+            Action::CloseSession { session } | Action::ForceClose { session }
+                if !matches!(call.ended, Ended::Refused(_)) =>
+            {
                 closing.push((*session, call))
             }
             _ => {}

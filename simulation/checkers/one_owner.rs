@@ -10,7 +10,7 @@ use super::{
     facts::{Facts, say, time},
     permits::Permits,
 };
-use crate::history::{Action, Belief, Call, Mode, Time};
+use crate::history::{Action, Belief, Mode, Time};
 
 type Owners = BTreeMap<u64, Option<Mode>>;
 
@@ -33,7 +33,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     beliefs.sort_by_key(|belief| belief.at);
     // Once a forced release of a token has begun, ignore the owner's belief that it still holds the
     // lock. The owner learns of a forced release late, or not at all.
-    let taken: BTreeMap<u64, Time> = taken_away(facts.history.calls.iter().rev()).collect();
+    let taken = taken_away(facts);
     beliefs.retain(|belief| taken.get(&belief.token).is_none_or(|from| belief.at < *from));
     let mut beliefs = beliefs.into_iter().filter(|_| facts.history.clocks_within_allowance).peekable();
     let mut now = 0;
@@ -95,12 +95,21 @@ fn share(owners: &Owners, permits: &Permits) -> bool {
     }
 }
 
-/// Returns each token that a call released by force, with the start time of that call.
-fn taken_away<'a>(calls: impl Iterator<Item = &'a Call>) -> impl Iterator<Item = (u64, Time)> {
-    calls.filter_map(|call| match call.action {
-        Action::ForceRelease { token, .. } => Some((token, call.start)),
-        _ => None,
-    })
+/// Returns each token that a call released by force, alone or with its session, and the start time
+/// of the first such call.
+fn taken_away(facts: &Facts<'_>) -> BTreeMap<u64, Time> {
+    let mut taken = BTreeMap::new();
+    for call in facts.history.calls.iter().rev() {
+        match call.action {
+            Action::ForceRelease { token, .. } => taken.extend([(token, call.start)]),
+            Action::ForceClose { session } => {
+                let claims = facts.claims.iter().filter(|(_, claim)| claim.session == session);
+                taken.extend(claims.map(|(token, _)| (*token, call.start)));
+            }
+            _ => {}
+        }
+    }
+    taken
 }
 
 fn believes(facts: &Facts<'_>, locks: &BTreeMap<&str, Lock>, belief: &Belief, findings: &mut Findings) {

@@ -94,6 +94,8 @@ pub enum Action {
     OpenSession { ttl_ms: u64 },
     /// Closes a session.
     CloseSession { session: u64 },
+    /// Closes another client's session. That client learns of it late, or not at all.
+    ForceClose { session: u64 },
     /// Takes a lock, or campaigns in an election. A campaign always uses exclusive mode.
     Acquire {
         lock: String,

@@ -29,6 +29,7 @@ pub fn kind(action: &Action) -> String {
         Action::ListAt { .. } => "list of the past",
         Action::OpenSession { .. } => "open session",
         Action::CloseSession { .. } => "close session",
+        Action::ForceClose { .. } => "force close",
         Action::Acquire { only_if_free: true, .. } => "try acquire",
         Action::Acquire { .. } => "acquire",
         Action::Release { .. } => "release",
@@ -74,6 +75,7 @@ pub fn action(action: &Action) -> String {
         Action::ListAt { prefix, revision } => format!("list {prefix} at revision {revision}"),
         Action::OpenSession { ttl_ms } => format!("open a session of {ttl_ms} ms"),
         Action::CloseSession { session } => format!("close session {session}"),
+        Action::ForceClose { session } => format!("take session {session} away"),
         Action::Acquire { lock, mode: how, session, only_if_free, .. } => {
             let verb = if *only_if_free { "try" } else { "acquire" };
             format!("{verb} {lock}{} in session {session}", mode(*how))

@@ -95,7 +95,9 @@ impl CallEvidence {
         };
         for call in calls {
             match (&call.action, &call.ended) {
-                (Action::CloseSession { session }, _) => first(&mut known.closed, *session, call.start),
+                (Action::CloseSession { session } | Action::ForceClose { session }, _) => {
+                    first(&mut known.closed, *session, call.start)
+                }
                 (Action::Release { token, .. } | Action::ForceRelease { token, .. }, _) => {
                     first(&mut known.released, *token, call.start)
                 }

@@ -176,7 +176,8 @@ pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
         }
     }
     for call in &history.calls {
-        if let (Action::CloseSession { session }, Ended::Ok(_)) = (&call.action, &call.ended)
+        if let (Action::CloseSession { session } | Action::ForceClose { session }, Ended::Ok(_)) =
+            (&call.action, &call.ended)
             && let Some(span) = open.get_mut(session)
         {
             span.until = span.until.min(call.end);

@@ -6,16 +6,20 @@
 
 use ringfence_proto::v1::{
     ElectionProclaimRequest, ElectionResignRequest, LockDescribeRequest, LockHoldRequest, LockReleaseRequest,
+    LockTryAcquireRequest, SessionCloseRequest,
 };
 
 use super::{holds, looks::shown};
 use crate::{
-    history::{Action, Answer, Ended, Look},
+    history::{Action, Answer, Ended, Look, Mode},
     workload::{elections, locks, worker::Worker},
 };
 
 /// The worker remembers only this many claims, so that many of them still exist.
 const SEEN_MAX: usize = 8;
+/// The lock that the worker takes with other clients' sessions. They know nothing of these claims,
+/// and would wait behind them for ever on a lock that they use.
+const OWN_LOCK: &str = "l/unscripted";
 
 #[derive(Clone, PartialEq)]
 struct Claim {
@@ -35,7 +39,7 @@ pub(in crate::workload) async fn improviser(mut worker: Worker) {
         }
         let Some(claim) = draw(&mut worker, &seen) else { continue };
         let is_exact = seen.contains(&claim);
-        match worker.below(6) {
+        match worker.below(8) {
             0 => drop(shown(&mut worker, Look::Owner { lock: claim.lock, token: claim.token }).await),
             1 => drop(shown(&mut worker, Look::Keys { session: claim.session }).await),
             2 => locks::fenced_put(&mut worker, &claim.lock, claim.token).await,
@@ -46,6 +50,8 @@ pub(in crate::workload) async fn improviser(mut worker: Worker) {
                 renewed.push(claim.session);
                 renew(&mut worker, claim).await;
             }
+            5 => seen.extend(try_acquire(&mut worker, claim.session).await),
+            6 if worker.chance(0.1) => close(&mut worker, claim.session).await,
             // Most claims must live on, or the other workers would get nothing done.
             _ if is_exact && worker.chance(0.8) => {}
             _ => release(&mut worker, claim, is_exact).await,
@@ -74,6 +80,22 @@ fn draw(worker: &mut Worker, seen: &[Claim]) -> Option<Claim> {
         2 => Claim { token, ..claim },
         _ => claim,
     })
+}
+
+async fn try_acquire(worker: &mut Worker, session: u64) -> Option<Claim> {
+    let call = worker.begin(Action::claim(OWN_LOCK, Mode::Exclusive, session, true));
+    let suffix = worker.below(usize::MAX).to_string().into();
+    let question = LockTryAcquireRequest { name: OWN_LOCK.into(), session_id: session, suffix, ..Default::default() };
+    let token = worker.new_grpc_caller().ask(question).await.ok()?.claim?.token;
+    call.end(Ended::Ok(Answer::Token { token }));
+    Some(Claim { lock: OWN_LOCK.to_owned(), session, token })
+}
+
+async fn close(worker: &mut Worker, session: u64) {
+    let call = worker.begin(Action::ForceClose { session });
+    if worker.new_grpc_caller().ask(SessionCloseRequest { session_id: session }).await.is_ok() {
+        call.end(Ended::Ok(Answer::Done));
+    }
 }
 
 async fn proclaim(worker: &mut Worker, Claim { lock, session, token }: Claim) {
