@@ -38,7 +38,7 @@ use crate::storage::{disk::directory::give_all_to_owner, snapshots::files::sync_
 
 /// A record up to this size is one change in the database, so writing it over another such record
 /// is atomic.
-pub const ATOMIC_RECORD_BYTES: usize = super::sled::CHUNK_BYTES - super::chunks::LENGTH_BYTES;
+pub const ATOMIC_RECORD_BYTES: usize = super::sled::CHUNK_BYTES_MIN - super::chunks::LENGTH_BYTES;
 
 thread_local! {
     /// The database that this thread is opening.

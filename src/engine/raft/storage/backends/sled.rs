@@ -11,8 +11,9 @@
 //! 2. *Delete `snap.*.generating` before each open*, because sled can't open a database that
 //!    contains such a half-written file. After each open, repeat the syncs from rule 1, because
 //!    sled writes during recovery.
-//! 3. *Split values into chunks of 4 KiB*, so that a full leaf of 17 chunks stays well under a
-//!    quarter of a segment. sled puts larger leaves into blob files, which it never syncs.
+//! 3. *Split values into chunks of at most 1/128 of a segment*, so that a full leaf of 17 chunks
+//!    stays well under a quarter of a segment. sled puts larger leaves into blob files, which it
+//!    never syncs.
 //! 4. *Call `flush`, then call `fdatasync` on our own handle to the file `db`.* Acknowledge a write
 //!    only after both calls.
 //! 5. *Write to at most two segments between two such syncs.* A third segment's header would
@@ -53,8 +54,13 @@ use crate::{failure::is_full, storage::snapshots::files::sync_parent};
 const SEGMENT_BYTES: usize = 4 << 20;
 /// A member copies its log only when space is short, and smaller segments keep the file smaller.
 const COPY_SEGMENT_BYTES: usize = 2 << 20;
-/// The maximum size of a value in sled. Larger records are cut into chunks (rule 3).
-pub const CHUNK_BYTES: usize = 4 << 10;
+/// Rule 3.
+const CHUNKS_PER_SEGMENT: usize = 128;
+/// The chunk size with the smallest segments that any release has created.
+pub const CHUNK_BYTES_MIN: usize = (512 << 10) / CHUNKS_PER_SEGMENT;
+/// Larger chunks cost less CPU time. But a copy keeps its chunks, also when an older release makes
+/// it, so they must suit a copy's segments.
+const CHUNK_BYTES_MAX: usize = COPY_SEGMENT_BYTES / CHUNKS_PER_SEGMENT;
 /// The minimum number of chunks that one step of a purge removes. A purge proceeds in small steps,
 /// called slices, so that the next batch has to wait for at most one slice.
 const SLICE_CHUNKS_MIN: usize = 16;
@@ -296,9 +302,13 @@ impl Database {
         self.log.range(key(indexes.start, 0)..key(indexes.end, 0))
     }
 
+    fn chunk_bytes(&self) -> usize {
+        (self.db.context.segment_size / CHUNKS_PER_SEGMENT).min(CHUNK_BYTES_MAX)
+    }
+
     fn append(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
         let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record exceeds 4 GiB"))?;
-        let chunk_bytes = if kept(Rule::Chunks) { CHUNK_BYTES } else { usize::MAX };
+        let chunk_bytes = if kept(Rule::Chunks) { self.chunk_bytes() } else { usize::MAX };
         let (head, rest) = record.split_at(record.len().min(chunk_bytes - LENGTH_BYTES));
         let first = [&length.to_be_bytes(), head].concat();
         self.budget.stored(index, first.len());

@@ -1,8 +1,8 @@
-use std::{fs::File, path::Path};
+use std::{fs::File, ops::Range, path::Path};
 
 use bytes::Bytes;
 
-use super::{CHUNK_BYTES, Database, SLICE_CHUNKS_MIN, create, open_with_retries};
+use super::{CHUNK_BYTES_MAX, Database, SEGMENT_BYTES, SLICE_CHUNKS_MIN, create, open_with_retries};
 use crate::storage::backends::{Mark, Write};
 
 fn record(index: u64, bytes: usize) -> Bytes {
@@ -22,7 +22,7 @@ fn open(directory: &Path) -> Database {
 #[test]
 fn records_of_every_size_are_read_back() {
     let directory = tempfile::tempdir().unwrap();
-    let sizes = [0, 1, CHUNK_BYTES - 5, CHUNK_BYTES - 4, CHUNK_BYTES - 3, 2 * CHUNK_BYTES - 4, 3 << 20];
+    let sizes = [0, 1, CHUNK_BYTES_MAX - 5, CHUNK_BYTES_MAX - 4, CHUNK_BYTES_MAX - 3, 2 * CHUNK_BYTES_MAX - 4, 3 << 20];
     let mut database = open(directory.path());
     for (bytes, index) in sizes.into_iter().zip(5..) {
         append(&mut database, index, bytes);
@@ -69,7 +69,7 @@ fn a_purge_removes_slices_larger_than_the_last_batch() {
     let small: Vec<_> = (0..100).map(|index| Write::Append { index, record: record(index, 10) }).collect();
     database.write(&small).unwrap();
     // This record takes ten chunks.
-    append(&mut database, 100, 9 * CHUNK_BYTES);
+    append(&mut database, 100, 9 * CHUNK_BYTES_MAX);
     assert_eq!(database.remove_some(0..101).unwrap(), slice + 10);
     assert_eq!(database.remove_some(slice + 10..101).unwrap(), 2 * slice + 10);
     assert_eq!(database.bounds().unwrap(), Some((2 * slice + 10, 100)));
@@ -102,6 +102,30 @@ fn a_database_keeps_the_segment_size_of_a_former_version() {
     }
 }
 
+/// This is rule 3. Each sync also asserts rule 5.
+#[test]
+fn large_records_leave_no_blob_with_any_segment_size_nor_in_a_copy() {
+    const BYTES: usize = 300_000;
+    let churn = |path: &Path, indexes: Range<u64>| {
+        let mut database = Database::open(path).unwrap();
+        for index in indexes {
+            append(&mut database, index, BYTES);
+            database.remove_some(0..index.saturating_sub(8)).unwrap();
+            assert_eq!(path.join("blobs").read_dir().unwrap().count(), 0, "record {index} in {}", path.display());
+        }
+        database.end_batch().unwrap();
+        database
+    };
+    for segment_bytes in [512 << 10, 2 << 20, SEGMENT_BYTES] {
+        let directory = tempfile::tempdir().unwrap();
+        let (log, copy) = (directory.path().join("log"), directory.path().join("copy"));
+        create(&log, segment_bytes).unwrap();
+        churn(&log, 0..16).copy_to(&copy, 8).unwrap();
+        let expected: Vec<_> = (12..20).map(|index| (index, record(index, BYTES))).collect();
+        assert!(churn(&copy, 16..20).read(12..20, usize::MAX).unwrap() == expected, "{segment_bytes}");
+    }
+}
+
 #[test]
 fn a_batch_of_four_large_values_takes_one_sync() {
     let directory = tempfile::tempdir().unwrap();
@@ -116,7 +140,7 @@ fn a_thousand_small_records_take_one_sync_even_after_a_large_one() {
     let directory = tempfile::tempdir().unwrap();
     let mut database = open(directory.path());
     let synced_to = database.synced_to;
-    append(&mut database, 0, CHUNK_BYTES);
+    append(&mut database, 0, CHUNK_BYTES_MAX);
     (1..=1000).for_each(|index| append(&mut database, index, 100));
     assert_eq!(database.synced_to, synced_to, "the batch was synced before its end");
     (1001..=10_000).for_each(|index| append(&mut database, index, 100));
