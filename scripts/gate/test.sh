@@ -51,7 +51,7 @@ build_slow_tests() {
 }
 crash_tests() { with_own_tmp cargo_test "${crashes[@]}"; }
 # Without --tests, cargo would also build every example. Clippy checks those.
-quick_tests() { cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}" "$@"; }
+quick_tests() { cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}" --skip=overloaded:: "$@"; }
 # The unit tests mostly wait for timers, so they run beside the others.
 default_tests() {
     local log=$target/steps/unit-tests.log code=0
@@ -62,14 +62,13 @@ default_tests() {
     return "$code"
 }
 slow_tests() {
-    with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}" --skip=faults::overloaded::
+    with_own_tmp cargo_test --tests -- "${slow[@]}" "${applications[@]/#/--skip=}"
 }
 # On two CPUs a server has one worker, which any blocking call stalls.
 one_worker() { RINGFENCE_THREADS=2 with_own_tmp cargo_test --test e2e -- "${slow[@]/#/--skip=}" "$@"; }
 application_tests() { with_own_tmp cargo_test --tests -- "${applications[@]}"; }
 application_sample() { with_own_tmp cargo_test --tests -- patterns::{gateway,sagas,shards,streams,view}::; }
-# These loads take every processor. Beside other tests, a starved leader misses its heartbeats.
-overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- "faults::overloaded::${1-}" --test-threads=1; }
+overload_tests() { with_own_tmp cargo_test --workspace --test overload -- "$@"; }
 
 # Runs the tests of the crates that aren't default members.
 tool_tests() {

@@ -10,7 +10,6 @@ mod firewall;
 mod late_requests;
 mod lost_disks;
 mod networks;
-mod overloaded;
 mod rolled_back;
 mod small_volumes;
 mod stalled_watchers;

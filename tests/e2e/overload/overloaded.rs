@@ -7,9 +7,14 @@ use ringfence_harness::{
     overload::{self, Kind, Size},
     raw::{delete, refusal},
 };
+use tokio::sync::Mutex;
 use tonic::Code;
 
+/// Each test holds this, so that the loads don't starve each other.
+static MACHINE: Mutex<()> = Mutex::const_new(());
+
 async fn bear(kind: Kind) {
+    let _alone = MACHINE.lock().await;
     let cluster = TestCluster::start(3).await;
     let report = overload::run(&cluster, kind, Size::small(kind)).await.unwrap();
     assert_eq!(report.broken, Vec::<String>::new(), "{report}");
@@ -42,6 +47,7 @@ async fn sessions_that_expire_together() {
 
 #[tokio::test]
 async fn endless_writers_are_refused_at_every_member_while_the_state_is_full() {
+    let _alone = MACHINE.lock().await;
     let most = 16 << 20;
     let cluster = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
     // Each writer uses a different member, so two of them write through a follower.
