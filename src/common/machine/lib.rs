@@ -1,4 +1,4 @@
-//! What the programs ask of their machine, on Linux and on macOS.
+//! Asks the operating system about this machine, on Linux and on macOS.
 //!
 //! Where macOS needs another way, that way also works on Linux, so that tests can run it there.
 
