@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringfence_client::{Claim, LockDescription, LockMode, LockSummary};
 
-use super::lock_keys::Keys;
+use super::lock_keys::{Keys, suggest_spelling};
 use crate::args::ReadArgs;
 use crate::args::holding::HoldArgs;
 use crate::args::lock::{KeepArgs, LockAcquireArgs, LockCommand, LockRunArgs, LockTryArgs, ModeArgs, ReleaseArgs};
@@ -146,6 +146,9 @@ async fn show(context: &Context, name: &str, limit: u32, read: ReadArgs) -> Done
             .field("revision", queue.revision)
     };
     if keys.are_certainly_none() {
+        if queue.owners.is_empty() {
+            suggest_spelling(context, name);
+        }
         return context.finish(object, || queue_lines(name, &queue));
     }
     let claims = if queue.owners.is_empty() { String::new() } else { queue_lines(name, &queue) + "\n" };

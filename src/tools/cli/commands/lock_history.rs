@@ -4,7 +4,7 @@ use ringfence_client::{Client, Error};
 use ringfence_proto::v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold};
 use serde_json::Value;
 
-use super::lock_keys::{is_redis, is_zookeeper};
+use super::lock_keys::{is_redis, is_zookeeper, suggest_spelling};
 use crate::args::lock::HistoryArgs;
 use crate::context::{Context, Done};
 use crate::output::failure::Failure;
@@ -33,6 +33,9 @@ pub async fn run(context: &Context, args: HistoryArgs) -> Done {
     }
     let history = history?;
     let name = args.name.as_deref().unwrap_or_default();
+    if history.holds.is_empty() {
+        suggest_spelling(context, name);
+    }
     context.finish(|| object(&history), || table(&history, name) + &notes(&history, name).join("\n"))
 }
 
@@ -148,8 +151,8 @@ fn notes(history: &LockHistoryResponse, name: &str) -> Vec<String> {
     let is_of_nodes = !name.is_empty() && (is_zookeeper(name) || history.holds.iter().any(|hold| hold.name != name));
     notes.push(match history.all_since_wall_ms {
         _ if is_of_nodes => format!(
-            "The record begins at {since}. It has the nodes that ended with their sessions, on members from 0.6.0 on, \
-             and none that a client deleted. Times are in UTC."
+            "The record begins at {since}. It has the lost nodes that you may read, on members from 0.6.0 on, recent \
+             nodes of closed sessions, and none that a client deleted. Times are in UTC."
         ),
         all if all <= history.lost_since_wall_ms => format!("The record is complete since {since}. Times are in UTC."),
         all => {
@@ -164,7 +167,9 @@ fn notes(history: &LockHistoryResponse, name: &str) -> Vec<String> {
     }
     notes.extend(history.silent_members.iter().map(|id| format!("Node {id} didn't add its record.")));
     if name.is_empty() && history.holds.is_empty() {
-        notes.push("Redis' locks aren't recorded.".to_owned());
+        notes.push(
+            "Redis' locks aren't recorded. Before 0.6.0, neither were ZooKeeper's, nor locks given up.".to_owned(),
+        );
     }
     if history.stale {
         notes.push("The member that answered has no leader now, so the newest holds may be missing.".to_owned());

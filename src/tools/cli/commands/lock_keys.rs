@@ -15,6 +15,23 @@ pub fn is_redis(name: &str) -> bool {
     name.starts_with("redis/")
 }
 
+/// For a name under which nothing was found: names the ZooKeeper or Redis lock that it may mean.
+/// Any spelling can be one of our own locks, so the command doesn't guess.
+pub fn suggest_spelling(context: &Context, name: &str) {
+    let tidy = name.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
+    let meant = if is_zookeeper(&tidy) || is_redis(&tidy) {
+        tidy
+    } else if name.starts_with('/') {
+        format!("zk/{tidy}")
+    } else {
+        return;
+    };
+    if meant != name {
+        let protocol = if is_redis(&meant) { "Redis" } else { "ZooKeeper" };
+        context.output.warn(&format!("if you mean a {protocol} lock, ask for `{}`", escape(meant.as_bytes())));
+    }
+}
+
 /// The keys under a lock's name.
 #[derive(Default)]
 pub struct Keys {
