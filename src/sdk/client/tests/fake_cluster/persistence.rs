@@ -30,7 +30,8 @@ fn fragile(nodes: &[Node]) -> (Client, Arc<AtomicBool>) {
     let panics = Arc::new(AtomicBool::new(false));
     let flag = panics.clone();
     let trace = move || if flag.load(Ordering::Relaxed) { panic!("planned") } else { None };
-    (builder(nodes).traceparent(trace).build().unwrap(), panics)
+    // All tests share the thread for leases, and printing a backtrace would stall their renewals.
+    (builder(nodes).without_lease_thread().traceparent(trace).build().unwrap(), panics)
 }
 
 #[tokio::test]
