@@ -79,7 +79,7 @@ async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
 #[tokio::test]
 async fn a_session_is_closed_when_it_is_dropped() {
     let (fake, _nodes, client) = connected().await;
-    let session = client.open_session(short()).await.unwrap();
+    let session = client.open_session(SessionOptions::new().ttl(Duration::from_hours(1))).await.unwrap();
     let clone = session.clone();
     drop(session);
     assert!(clone.is_valid());
