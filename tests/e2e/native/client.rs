@@ -67,6 +67,8 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
     assert!(matches!(second, Err(Error::LockHeld { .. })), "{second:?}");
     let bounded = client.lock("l").session(&session).wait(Duration::from_millis(50)).acquire().await;
     assert!(matches!(bounded, Err(Error::Timeout { .. })), "{bounded:?}");
+    // After a late answer, the client withdraws the claim in the background.
+    client.flush().await;
     first.release().await.unwrap();
     let third = client.lock("l").session(&session).try_acquire().await.unwrap();
     assert!(session.is_valid() && third.is_valid());
