@@ -61,7 +61,7 @@ fn spawned_calls() -> Vec<&'static str> {
         LockGuard => lost(), unchecked(), successor(any()), release(), run(async |lock| ship(&lock, text).await);
         Locks => describe(text, 1), owners(text), list(text, text, 1), history_as_sent(any()), validate(text, 1),
             release(text, 1, 1), force_release(text, 1), force_release_with_reason(text, 1, text),
-            set_permits(text, None);
+            set_permits(text, None), keys_as_sent(text, 1);
         Observer => next();
         Once => finished(), begin(&any()), turn(), run(|lock| async move { ship(&lock, text).await });
         OnceRun => finish(), give_up();
