@@ -17,6 +17,8 @@ use crate::{
 
 /// The worker remembers only this many claims, so that many of them still exist.
 const SEEN_MAX: usize = 8;
+/// Most claims end within one pause, so the worker makes this many calls right after it saw some.
+const CALLS_IN_A_ROW: usize = 6;
 /// The lock that the worker takes with other clients' sessions. They know nothing of these claims,
 /// and would wait behind them for ever on a lock that they use.
 const OWN_LOCK: &str = "l/unscripted";
@@ -33,28 +35,30 @@ pub(in crate::workload) async fn improviser(mut worker: Worker) {
     let mut renewed = Vec::new();
     while !worker.stopped() {
         worker.pause().await;
-        if seen.is_empty() || worker.chance(0.4) {
-            seen.extend(any_queue(&mut worker).await);
-            seen.drain(..seen.len().saturating_sub(SEEN_MAX));
-        }
-        let Some(claim) = draw(&mut worker, &seen) else { continue };
-        let is_exact = seen.contains(&claim);
-        match worker.below(8) {
-            0 => drop(shown(&mut worker, Look::Owner { lock: claim.lock, token: claim.token }).await),
-            1 => drop(shown(&mut worker, Look::Keys { session: claim.session }).await),
-            2 => locks::fenced_put(&mut worker, &claim.lock, claim.token).await,
-            3 => proclaim(&mut worker, claim).await,
-            // More renewals, or those of a long seed's TTLs, would keep abandoned claims for longer
-            // than the checkers allow.
-            4 if is_exact && worker.common.weights.is_small && !renewed.contains(&claim.session) => {
-                renewed.push(claim.session);
-                renew(&mut worker, claim).await;
+        let queue = any_queue(&mut worker).await;
+        seen.retain(|claim| !queue.contains(claim));
+        seen.extend(queue.iter().cloned());
+        seen.drain(..seen.len().saturating_sub(SEEN_MAX));
+        for _ in 0..if queue.is_empty() { 1 } else { CALLS_IN_A_ROW } {
+            let Some(claim) = draw(&mut worker, &queue, &seen).filter(|_| !worker.stopped()) else { break };
+            let is_exact = seen.contains(&claim);
+            match worker.below(10) {
+                0 => drop(shown(&mut worker, Look::Owner { lock: claim.lock, token: claim.token }).await),
+                1 => drop(shown(&mut worker, Look::Keys { session: claim.session }).await),
+                2 => locks::fenced_put(&mut worker, &claim.lock, claim.token).await,
+                3 => proclaim(&mut worker, claim).await,
+                // More renewals, or those of a long seed's TTLs, would keep abandoned claims for
+                // longer than the checkers allow.
+                4 if is_exact && worker.common.weights.is_small && !renewed.contains(&claim.session) => {
+                    renewed.push(claim.session);
+                    renew(&mut worker, claim).await;
+                }
+                5 => seen.extend(try_acquire(&mut worker, claim.session).await),
+                // Most claims must live on, or the other workers would get nothing done.
+                6 if worker.chance(0.03) => close(&mut worker, claim.session).await,
+                _ if is_exact && worker.chance(0.95) => {}
+                _ => release(&mut worker, claim, is_exact).await,
             }
-            5 => seen.extend(try_acquire(&mut worker, claim.session).await),
-            6 if worker.chance(0.1) => close(&mut worker, claim.session).await,
-            // Most claims must live on, or the other workers would get nothing done.
-            _ if is_exact && worker.chance(0.8) => {}
-            _ => release(&mut worker, claim, is_exact).await,
         }
     }
 }
@@ -70,11 +74,12 @@ async fn any_queue(worker: &mut Worker) -> Vec<Claim> {
     claims.map(|claim| Claim { lock: lock.clone(), session: claim.session_id, token: claim.token }).collect()
 }
 
-/// Picks a claim, and in half the cases takes one of its parts from another.
-fn draw(worker: &mut Worker, seen: &[Claim]) -> Option<Claim> {
-    let claim = seen.get(worker.below(seen.len()))?.clone();
+/// Picks a claim, mostly a fresh one, and often takes one of its parts from another.
+fn draw(worker: &mut Worker, fresh: &[Claim], seen: &[Claim]) -> Option<Claim> {
+    let among = if fresh.is_empty() || worker.chance(0.2) { seen } else { fresh };
+    let claim = among.get(worker.below(among.len()))?.clone();
     let Claim { lock, session, token } = seen[worker.below(seen.len())].clone();
-    Some(match worker.below(6) {
+    Some(match worker.below(5) {
         0 => Claim { lock, ..claim },
         1 => Claim { session, ..claim },
         2 => Claim { token, ..claim },
@@ -133,5 +138,7 @@ async fn release(worker: &mut Worker, Claim { lock, session, token }: Claim, is_
     };
     if is_done {
         call.end(Ended::Ok(Answer::Done));
+    } else if !is_exact {
+        call.end(Ended::Refused("no such claim".to_owned()));
     }
 }
