@@ -83,13 +83,17 @@ fn wrong_rate(history: &History, before: Stamp, now: Stamp, pauses: &[Time], sto
     is_wrong.then(what)
 }
 
-/// A new leader continues from a timestamp in the log, and counts no time before its election.
+/// A new leader continues from a timestamp in the log, and counts only the time in which it has led
+/// its term. Doubts may have split that time before its first entry.
 fn wrong_start(history: &History, highest_ms: u64, now: Stamp, findings: &mut Findings) -> Option<String> {
     let led = history.leaders.iter().rfind(|led| led.server == now.server && led.from <= now.at)?;
     findings.judged("leader_clock: new leaders");
     let advanced = at_fastest(now.clock_ms.saturating_sub(highest_ms), history.drift_ppm_max);
-    let what = || format!("{} after it began to lead; the clock stood at {highest_ms} ms", time(now.at - led.from));
-    (advanced > now.at - led.from + PULSE).then(what)
+    let in_term = history.leaders.iter().filter(|spell| (spell.server, spell.term) == (led.server, led.term));
+    let earlier: Time = in_term.filter(|spell| spell.until <= led.from).map(|spell| spell.until - spell.from).sum();
+    let has_led = earlier + now.at - led.from;
+    let what = || format!("{} after it began to lead; the clock stood at {highest_ms} ms", time(has_led));
+    (advanced > has_led + PULSE).then(what)
 }
 
 /// For each server and timestamp: when the server applied the last entry with that timestamp, and
@@ -130,6 +134,18 @@ mod tests {
         rejects(check, &stamped(&[(1_100, 90), (2_100, 1_100)]), "after one with 90 ms");
         rejects(check, &stamped(&[(1_100, 90), (2_100, 1_080)]), "after one with 90 ms");
         rejects(check, &stamped(&[(1_100, 1_100)]), "began to lead");
+    }
+
+    #[test]
+    fn the_first_entry_counts_the_terms_time_before_a_doubt_but_not_the_doubt() {
+        let after_leading = |term, clock_ms| {
+            let mut history = stamped(&[(1_100, clock_ms)]);
+            history.leaders.insert(0, Led { server: 1, term, from: 100 * MS, until: 500 * MS });
+            history
+        };
+        accepts(check, &after_leading(1, 500));
+        rejects(check, &after_leading(1, 1_000), "began to lead");
+        rejects(check, &after_leading(0, 500), "began to lead");
     }
 
     #[test]
