@@ -379,8 +379,10 @@ pub fn broken(expected: &Expected, seed: u64, seconds: Option<u32>, without: Opt
     /// The results of those runs. The searches for most mistakes need the same ones.
     static CONTROLS: Mutex<BTreeMap<Setup, Vec<String>>> = Mutex::new(BTreeMap::new());
 
-    if let Some(kept) =
-        crate::regressions::all().iter().find(|kept| kept.mistake == Some(expected.bug) && !expected.quick)
+    // A kept schedule can't leave out a technique.
+    if !expected.quick
+        && without.is_none()
+        && let Some(kept) = crate::regressions::all().iter().find(|kept| kept.mistake == Some(expected.bug))
     {
         return kept.broken(seed, true).filter(|_| kept.broken(seed, false).is_none()).map(|it| it.checker.to_owned());
     }
