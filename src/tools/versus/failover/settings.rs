@@ -8,8 +8,8 @@ pub const CLIENTS: usize = 8;
 pub const PAUSE: Duration = Duration::from_millis(5);
 /// The TTL of sessions and leases, which is longer than any failover.
 pub const TTL: Duration = Duration::from_secs(30);
-/// The timeout after which a call is retried. It is short, because a call to a dead leader could
-/// otherwise wait for seconds.
-pub const CALL_TIMEOUT: Duration = Duration::from_millis(300);
+/// The timeout after which a call is retried. A call to a lost leader can wait for seconds,
+/// so with a timeout above etcd's shortest election, the benchmark would measure this timeout.
+pub const CALL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The prefix of the written and watched keys.
 pub const KEYS: &str = "failover/";
