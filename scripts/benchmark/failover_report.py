@@ -24,11 +24,11 @@ METHOD = [
     "**Ringfence's short wait after a kill needs a closed port.** Its followers see that the "
     "leader's machine refuses connections, and vote at once. After a power cut, a hang or a "
     "partition they wait for a timeout, as etcd's do.",
-    "A published run observes each failover for at least 4 s. A wait that long may be cut short.",
+    "A published run observes Ringfence for 4 s after each fault, and a peer until 3 s after its "
+    "election.",
     "The tuned timeouts suit one machine. Slower networks and disks need longer ones.",
     "Each system has its own Rust client, which knows all members, so the times include its "
-    "retries. etcd's callers repeat a call after 300 ms without an answer, which can prolong a "
-    "shorter failover.",
+    "retries. etcd's callers repeat a call after 50 ms without an answer.",
 ]
 
 

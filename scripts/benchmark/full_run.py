@@ -153,6 +153,8 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
     **{f"setting-{name}": partial(in_setting, name) for name in ("machine", "regions")},
     "failover-zookeeper": partial(failover, "zookeeper", []),
     "failover-cut-zookeeper": partial(failover, "zookeeper", ["--partition"]),
+    "failover-tight-zookeeper": partial(failover, "zookeeper", ["--tight"]),
+    "failover-cut-tight-zookeeper": partial(failover, "zookeeper", ["--partition", "--tight"]),
     "storm-ringfence": partial(at_scale, "ringfence"),
 }
 # Only `--parts` runs the others.
@@ -161,8 +163,6 @@ PARTS: dict[str, Callable[[Namespace], Results]] = {
     "setting-zones": partial(in_setting, "zones"),
     "failover-stop": partial(failover, "ringfence", ["--stop"]),
     "failover-tight-ringfence": partial(failover, "ringfence", ["--tight"]),
-    "failover-tight-zookeeper": partial(failover, "zookeeper", ["--tight"]),
-    "failover-cut-tight-zookeeper": partial(failover, "zookeeper", ["--partition", "--tight"]),
     # On two cores, etcd's leases expire during the set-up.
     "storm-etcd": partial(at_scale, "etcd"),
     "storm-large": partial(at_scale, "large"),

@@ -27,6 +27,9 @@ COSTS = [
     "In one cluster, the leader's CPU runs out first, and then the serial applying of entries. "
     "Beyond that, [run several clusters](scope.md). Learners can serve more reads and watches, but "
     "clients don't prefer them.",
+    "Held sessions cost the leader about as much CPU time as a follower, because renewals travel in "
+    "batches. Opening and closing them costs it several times as much: each is a call of its own, "
+    "and Ringfence's clients send their writes to the leader.",
     "Members write snapshots at different times, 1 MiB at a time, so that writes go on. "
     "`scripts/snapshots` measures their pauses, `scripts/overload expiry-storm` those of sessions "
     "that expire together, and `scripts/soak` memory and disk over an hour.",
