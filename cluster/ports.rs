@@ -7,6 +7,7 @@
 use std::{
     fs::{self, File},
     net::TcpListener,
+    sync::atomic::{AtomicU32, Ordering},
 };
 
 use crate::error::ClusterError;
@@ -15,6 +16,10 @@ use crate::error::ClusterError;
 /// ports, which begin at 32768.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
+
+/// How many ports this process has tried. Each search goes on from there, because a dropped client
+/// keeps sending its cleanups to its former ports, where they would reach the next cluster.
+static TRIED: AtomicU32 = AtomicU32::new(0);
 
 /// A port that no other user of this crate takes until this value is dropped.
 #[derive(Debug)]
@@ -40,13 +45,13 @@ pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
     let mut reserved = Vec::with_capacity(count);
     // Each process starts its search at a different port, so that processes seldom compete for the
     // same port.
-    let span = LAST - FIRST + 1;
-    let start = (std::process::id().wrapping_mul(97) % u32::from(span)) as u16;
-    for step in 0..span {
+    let span = u32::from(LAST - FIRST + 1);
+    let start = std::process::id().wrapping_mul(97);
+    for _ in 0..span {
         if reserved.len() == count {
             break;
         }
-        let number = FIRST + (start + step) % span;
+        let number = FIRST + (start.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % span) as u16;
         let path = directory.join(number.to_string());
         let lock = File::options()
             .create(true)
@@ -75,4 +80,15 @@ pub fn reserve_one() -> Result<ReservedPort, ClusterError> {
 /// Whether this port of the loopback address can be bound.
 pub fn is_free(port: u16) -> bool {
     TcpListener::bind(("127.0.0.1", port)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_port_is_not_the_next_one_reserved() {
+        let released = reserve_one().unwrap().number();
+        assert_ne!(reserve_one().unwrap().number(), released);
+    }
 }
