@@ -24,6 +24,7 @@ const LEVEL_4: &str = "3c850d2";
 const LEVEL_5: &str = "083166d";
 const VERSION_0_4: &str = "fc67b27";
 const VERSION_0_5: &str = "652fe21";
+const VERSION_0_6: &str = "bc4774d";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -148,7 +149,7 @@ async fn a_directory_and_a_backup_of_level_3() {
 }
 
 /// Checks a sample that has one waiter, which a restore drops.
-async fn keeps_keys_and_owners(commit: &str, waiter: u64, owners: [(&str, u64); 3]) {
+async fn keeps_keys_and_owners<const N: usize>(commit: &str, waiter: u64, owners: [(&str, u64); N]) {
     let (started, restored) = (started_on_directory(commit).await, restored(commit).await);
     let mut keys = Cli::of(&started).objects(&["kv", "list"]).await;
     assert_same_keys(commit, &keys);
@@ -178,9 +179,18 @@ async fn directories_and_backups_with_the_claims_of_lock_hold() {
 }
 
 #[tokio::test]
+async fn a_directory_with_large_chunks_and_its_backup() {
+    keeps_keys_and_owners(VERSION_0_6, 121, [("held", 120), ("chief", 122)]).await;
+}
+
+#[tokio::test]
 async fn a_lock_history() {
-    let cluster = started_on_directory(VERSION_0_5).await;
-    let history = Cli::of(&cluster).object(&["lock", "history", "lost"]).await;
-    let hold = &history["holds"][0];
-    assert!(hold["token"] == 3 && hold["ended"] == "expired" && hold.to_string().contains("billing 3"), "{history}");
+    for (version, token, ended, holder) in
+        [(VERSION_0_5, 3, "expired", "billing 3"), (VERSION_0_6, 123, "gave_up", "billing 4")]
+    {
+        let cluster = started_on_directory(version).await;
+        let history = Cli::of(&cluster).object(&["lock", "history", "lost"]).await;
+        let hold = &history["holds"][0];
+        assert!(hold["token"] == token && hold["ended"] == ended && hold.to_string().contains(holder), "{history}");
+    }
 }
