@@ -11,7 +11,7 @@ use super::{
     clock::Clock,
     consensus_slot::ConsensusSlot,
     pauses::Pauses,
-    queueing::{lanes::Lanes, quota::Quota},
+    queueing::{lanes::Lanes, pending_keys::PendingKeys, quota::Quota},
 };
 
 pub(crate) struct Inner {
@@ -20,6 +20,7 @@ pub(crate) struct Inner {
     pub consensus: ConsensusSlot,
     pub acknowledged: Arc<Acknowledged>,
     pub lanes: Lanes,
+    pub(super) pending_keys: PendingKeys,
     pub pauses: Arc<Pauses>,
     /// The clock for the current term, if this node is the leader.
     pub clock: RwLock<Option<Arc<Clock>>>,

@@ -86,6 +86,7 @@ impl Proposer {
                 consensus: ConsensusSlot::default(),
                 acknowledged: Arc::default(),
                 lanes: Lanes::default(),
+                pending_keys: Default::default(),
                 pauses: Arc::default(),
                 clock: RwLock::default(),
                 clock_started: Notify::new(),

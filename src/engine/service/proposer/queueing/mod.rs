@@ -1,6 +1,8 @@
 //! Decides which waiting writes go into the next batch, and which are refused.
 
 pub(super) mod cost;
+#[cfg(test)]
+mod cost_tests;
 pub(crate) mod fairness;
 #[cfg(test)]
 mod fairness_tests;
@@ -8,5 +10,6 @@ pub(crate) mod lanes;
 #[cfg(test)]
 mod lanes_tests;
 pub mod lock_writes;
+pub(super) mod pending_keys;
 pub(crate) mod queue;
 pub(crate) mod quota;
