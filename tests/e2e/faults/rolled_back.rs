@@ -184,3 +184,44 @@ async fn a_founder_on_its_disk_from_before_the_cluster_grew_raises_an_alarm_and_
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_alarm_about_removed_members_on_their_old_disks_says_to_stop_them() {
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let cli = Cli::plain(cluster.node(1).client_address());
+    put(&cluster, "saved", 1).await;
+    let saved = |cluster: &TestCluster, id: u64| cluster.directory().join(format!("saved{id}"));
+    for id in [2, 3] {
+        cluster.kill([id]).await;
+        let copied = Command::new("cp").arg("-a").arg(cluster.node(id).data()).arg(saved(&cluster, id)).status();
+        assert!(copied.unwrap().success());
+        cluster.revive(id).await;
+    }
+    for id in [2, 3] {
+        until("the removal", async || {
+            let output = cli.run(&["cluster", "remove", &id.to_string()]).await;
+            let status = cli.object(&["cluster", "status"]).await;
+            let is_member = status["members"].as_array().unwrap().iter().any(|member| member["id"] == id);
+            if is_member { Err(output) } else { Ok(()) }
+        })
+        .await;
+        cluster.kill([id]).await;
+    }
+    put(&cluster, "after the removals", 1).await;
+    let term = cluster.raw(1).status().await.unwrap().term;
+    cluster.kill([1]).await;
+    for id in [2, 3] {
+        fs::remove_dir_all(cluster.node(id).data()).unwrap();
+        fs::rename(saved(&cluster, id), cluster.node(id).data()).unwrap();
+    }
+    cluster.spawn([2, 3]);
+    // Member 1 heeds only a leader of a later term, and a restart raises its own.
+    while cluster.until_status(2, "a leader", |status| status.leader != 0).await.term <= term + 1 {
+        Cli::plain(cluster.node(2).client_address()).run(&["cluster", "transfer-leader"]).await;
+    }
+    cluster.spawn([1]);
+    let alarm = cluster.until_logged(1, "acts as a leader").await;
+    let (_, advice) = alarm.split_once("acts as a leader").unwrap();
+    let place = |words: &str| advice.find(words).unwrap_or_else(|| panic!("{advice}"));
+    assert!(place("stop it and all other removed members") < place("move its data directory"), "{advice}");
+}

@@ -333,7 +333,9 @@ impl Comparison {
     }
 
     /// Raises the alarm for a refused leader that isn't among the members that this one knows, and
-    /// so can't be asked. A disk from before the cluster grew causes that.
+    /// so can't be asked. Either that leader was removed and runs on an old disk, or this member's
+    /// disk is from before the cluster grew. The two cases look alike from here, so nobody is
+    /// quarantined.
     async fn note_unknown_leader(&self, leader: u64) {
         let Admission { node, alarms, .. } = &self.parts.admission;
         let quarantined = self.quarantined.lock().await;
@@ -342,9 +344,12 @@ impl Comparison {
         }
         self.differs.store(true, Ordering::Release);
         let message = format!(
-            "member {node} refuses all entries of the leader, member {leader}, which it doesn't know as a member: its disk \
-             is probably from before the cluster grew. The cluster lacks the writes that it has accepted on that disk \
-             since. Stop it, move its data directory away as evidence, and start it with join = true"
+            "member {node} refuses all entries of member {leader}, which acts as a leader but isn't among the members that \
+             it knows. If member {leader} was removed, it runs on an old copy of its disk: first stop it and all other \
+             removed members, because they can grant locks that are held, and keep member {node} as it is. Only if member \
+             {leader} was added, the disk of member {node} is from before the cluster grew, and the cluster lacks the \
+             writes that it has accepted since. In that case stop member {node}, move its data directory away as \
+             evidence, and start it with join = true"
         );
         alarms.raise(*node, alarm(AlarmKind::Differs, message));
     }
