@@ -191,7 +191,7 @@ impl Administrator {
         if id == *self.raft.node_id() {
             // Transfer leadership first. The new leader then removes this node as it would remove
             // any follower, so the cluster is without a leader only during the transfer.
-            let successor = self.successor(&left, self.patience).await;
+            let successor = self.successor(&left, self.patience, Motive::Removed).await;
             self.expect_leader()?;
             match successor {
                 Ok(successor_id) => {

@@ -11,6 +11,7 @@ use ringfence_proto::peer::Motive;
 use super::policy::fit_to_lead;
 use crate::{
     admin::{Administrator, Instant},
+    alarms::named,
     handle::{leading_term, peer_address},
     network::forward::Forwarder,
     runtime::Runtime,
@@ -30,7 +31,7 @@ impl Administrator {
             id if id == me => return Ok(AdminDone { leader: Some(me) }),
             id => BTreeSet::from([id]),
         };
-        let successor = self.successor(&among, self.patience).await;
+        let successor = self.successor(&among, self.patience, motive).await;
         self.expect_leader()?;
         let successor = successor.map_err(AdminError::CannotLead)?;
         match self.hand_to(successor, motive).await? {
@@ -74,7 +75,7 @@ impl Administrator {
     /// If no voter can take over within `patience`, this node remains leader, and the error lists
     /// the reasons. The list is empty if there is no other voter, or if raft has stopped.
     pub async fn give_away(&self, patience: Duration, motive: Motive) -> Result<(), Vec<Ineligible>> {
-        let successor = self.successor(&self.voters(), patience).await?;
+        let successor = self.successor(&self.voters(), patience, motive).await?;
         self.begin_transfer(successor, motive).await.map_err(|_| Vec::new())
     }
 
@@ -85,15 +86,20 @@ impl Administrator {
         metrics.wait_until(|now| now.current_leader.is_some_and(|leader| leader != now.id)).await.ok()?.current_leader
     }
 
-    /// Returns the first of these voters that reports a healthy disk and has the leader's current
-    /// log. Cancel safe.
+    /// Returns the first of these voters that reports a healthy disk, can call a majority, and has
+    /// the leader's current log. Cancel safe.
     ///
     /// # Errors
     /// If no voter qualifies within `patience`. The error says why each voter can't lead.
-    pub async fn successor(&self, among: &BTreeSet<u64>, patience: Duration) -> Result<u64, Vec<Ineligible>> {
+    pub async fn successor(
+        &self,
+        among: &BTreeSet<u64>,
+        patience: Duration,
+        motive: Motive,
+    ) -> Result<u64, Vec<Ineligible>> {
         let last = self.raft.data_metrics().borrow_watched().last_log.map(|last| last.index);
         let asked = among.iter().filter(|id| *id != self.raft.node_id());
-        let ask = |id| self.can_lead(id, last, patience).map_err(move |why| Ineligible { id, why });
+        let ask = |id| self.can_lead(id, last, patience, motive).map_err(move |why| Ineligible { id, why });
         let mut asked: FuturesUnordered<_> = asked.copied().map(ask).collect();
         let mut ineligible = Vec::new();
         while let Some(answer) = asked.next().await {
@@ -106,7 +112,13 @@ impl Administrator {
         Err(ineligible)
     }
 
-    async fn can_lead(&self, id: u64, last: Option<u64>, patience: Duration) -> Result<u64, Ineligibility> {
+    async fn can_lead(
+        &self,
+        id: u64,
+        last: Option<u64>,
+        patience: Duration,
+        motive: Motive,
+    ) -> Result<u64, Ineligibility> {
         let asked = Instant::now();
         let address =
             peer_address(&self.raft, id).ok_or_else(|| Ineligibility::Unreachable("it was removed".to_owned()))?;
@@ -117,11 +129,46 @@ impl Administrator {
             Ok(()) | Err(Ineligibility::Lags { .. }) => {}
             Err(why) => return Err(why),
         }
+        calls_majority(&self.voters(), *self.raft.node_id(), motive, &status.unreached)?;
         let mut metrics = self.raft.data_metrics();
         let caught_up = metrics.wait_until(|_| self.matched(id) >= last || self.expect_leader().is_err());
         match Runtime::timeout(patience.saturating_sub(asked.elapsed()), caught_up).await {
             Ok(_) => Ok(id),
             Err(_) => Err(Ineligibility::Lags { behind: self.lag(id).entries }),
         }
+    }
+}
+
+/// Checks that a voter whose calls to the `unreached` members fail could commit after the
+/// hand-over. Each member looks names up by itself, so one may have a stale address that the leader
+/// doesn't.
+fn calls_majority(voters: &BTreeSet<u64>, leader: u64, motive: Motive, unreached: &[u64]) -> Result<(), Ineligibility> {
+    let leader_stays = matches!(motive, Motive::Asked | Motive::BetterLinked | Motive::Preferred);
+    // Of two voters, neither can do without the other.
+    let counts = |id: &u64| *id != leader || leader_stays || voters.len() == 2;
+    let (missing, called): (Vec<u64>, Vec<u64>) =
+        voters.iter().copied().filter(counts).partition(|id| unreached.contains(id));
+    let needed = (voters.len() - usize::from(motive == Motive::Removed)) / 2 + 1;
+    if called.len() >= needed {
+        return Ok(());
+    }
+    Err(Ineligibility::Unreachable(format!("it would lack a majority, because its calls to {} fail", named(&missing))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_successor_needs_a_majority_without_a_leader_that_leaves() {
+        let can_lead = |voters: u64, motive, unreached: &[u64]| {
+            calls_majority(&(1..=voters).collect(), 1, motive, unreached).is_ok()
+        };
+        assert!(can_lead(3, Motive::Stopping, &[]) && can_lead(3, Motive::Stopping, &[1]));
+        assert!(!can_lead(3, Motive::Stopping, &[3]));
+        assert!(can_lead(3, Motive::Asked, &[3]) && !can_lead(3, Motive::Asked, &[1, 3]));
+        assert!(can_lead(5, Motive::DiskFull, &[5]) && !can_lead(5, Motive::DiskFull, &[4, 5]));
+        assert!(can_lead(4, Motive::Removed, &[4]) && !can_lead(4, Motive::Stopping, &[4]));
+        assert!(can_lead(2, Motive::Stopping, &[]) && can_lead(2, Motive::Removed, &[]));
     }
 }
