@@ -89,7 +89,7 @@ impl Survey {
                 .take_if(|measured| row.large_lost == 1 || now - *measured >= self.timeouts.measure)
                 .is_some()
             {
-                let link = measure(self.pool.clone(), to, address.to_owned(), self.timeouts);
+                let link = measure(self.pool.clone(), to, address.to_owned(), self.timeouts, row.large_lost > 0);
                 self.calls.push(link.map(move |link| (to, Outcome::Link(link))).boxed());
             }
         }
@@ -128,7 +128,8 @@ async fn status(
     Ok(Box::new(Answer { status, start, priority, asked, arrived: Instant::now() }))
 }
 
-async fn measure(pool: Pool, to: u64, address: String, timeouts: Timeouts) -> Option<(Duration, bool)> {
+/// `has_lost` says whether the last large ping was lost.
+async fn measure(pool: Pool, to: u64, address: String, timeouts: Timeouts, has_lost: bool) -> Option<(Duration, bool)> {
     let (pool, address) = (&pool, address.as_str());
     let round_trip = || async move {
         let began = Instant::now();
@@ -136,10 +137,17 @@ async fn measure(pool: Pool, to: u64, address: String, timeouts: Timeouts) -> Op
         Some(began.elapsed())
     };
     let first = round_trip().await?;
-    let large = Runtime::timeout(timeouts.large_ping(first), passes_large(pool, to, address));
+    let large = async {
+        let patience = timeouts.large_ping(first);
+        // Large pings have a connection of their own, which may lead to a former address. So their
+        // loss counts only if a small one has passed there. None can pass behind a lost one.
+        let is_dead = !has_lost
+            && !matches!(Runtime::timeout(patience, ping(pool, to, address, Lane::Survey, 0)).await, Ok(Ok(())));
+        is_dead || Runtime::timeout(patience, passes_large(pool, to, address)).await.unwrap_or(false)
+    };
     let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.call_client(address, lane).ok());
     let (urgent, forward) = (urgent?, forward?);
-    let passes = tokio::join!(large, open_link(&urgent), open_link(&forward)).0.unwrap_or(false);
+    let passes = tokio::join!(large, open_link(&urgent), open_link(&forward)).0;
     // The first ping may have had to connect.
     Some((round_trip().await?.min(first), passes))
 }
