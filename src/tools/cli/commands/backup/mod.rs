@@ -4,10 +4,12 @@ mod target;
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ringfence_client::{Backup, BackupSummary, inspect_backup};
+use ringfence_machine::page_cache;
 use tokio::sync::mpsc::{Receiver, channel};
 
 use self::target::{Partial, Target, may_replace};
@@ -70,7 +72,6 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     let revision = backup.revision;
     let out = partial.file.try_clone().map_err(|error| partial.failure(&error))?;
     pass(context, backup, out, &partial.path).await?;
-    partial.file.sync_all().map_err(|error| partial.failure(&error))?;
     let summary = inspect(&partial.path)?;
     if summary.revision != revision {
         return Err(damaged(&partial.path, "its revision differs from the one that the member announced"));
@@ -80,13 +81,15 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     Ok(summary)
 }
 
-/// Streams a backup to a pipe or device. The chunks are verified while they are written, because a
-/// pipe can't be read back.
+/// Streams a backup to `out`, and syncs it unless it is a pipe. The chunks are verified while they
+/// are written, because a pipe can't be read back.
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
     // Write on another thread, so that a full pipe doesn't block the connection.
-    let written =
-        tokio::task::spawn_blocking(move || inspect_backup(TeeReader { taken, part: Vec::new(), at: 0, out }));
+    let written = tokio::task::spawn_blocking(move || {
+        let summary = inspect_backup(TeeReader { taken, part: Vec::new(), at: 0, out: &out })?;
+        page_cache::sync(&out).map(|()| summary)
+    });
     let (mut bytes, mut shown) = (0_u64, Instant::now());
     while let Some(part) = backup.next().await? {
         bytes += part.len() as u64;
@@ -108,14 +111,14 @@ async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> 
 }
 
 /// A reader that yields the backup's chunks, and copies each chunk to `out` first.
-struct TeeReader {
+struct TeeReader<'a> {
     taken: Receiver<Vec<u8>>,
     part: Vec<u8>,
     at: usize,
-    out: File,
+    out: &'a File,
 }
 
-impl Read for TeeReader {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.at == self.part.len() {
             let Some(part) = self.taken.blocking_recv() else { return Ok(0) };
@@ -130,12 +133,13 @@ impl Read for TeeReader {
 
 /// Verifies and summarizes the backup in a file, a pipe or standard input (`-`).
 fn inspect(file: &Path) -> Result<BackupSummary, Failure> {
-    let input: Box<dyn Read> = if file == Path::new("-") {
-        Box::new(io::stdin().lock())
-    } else {
-        Box::new(io::BufReader::new(File::open(file).map_err(|error| unreadable(file, &error))?))
+    let read = || {
+        let input =
+            if file == Path::new("-") { io::stdin().as_fd().try_clone_to_owned()?.into() } else { File::open(file)? };
+        page_cache::reload(&input)?;
+        inspect_backup(io::BufReader::new(input))
     };
-    inspect_backup(input).map_err(|error| unreadable(file, &error))
+    read().map_err(|error| unreadable(file, &error))
 }
 
 fn unreadable(file: &Path, error: &io::Error) -> Failure {
