@@ -75,6 +75,7 @@ pub const EXPECTED: &[Expected] = expected! {
     VoteBeforeSync, Storm, true, ["raft", "durability"];
     AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"];
     SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"];
+    StartTrustsCache, Disk, true, ["raft", "majorities", "durability", "progress"];
     LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"];
     LeaseNotCarriedOver, Default, true, ["leases", "progress"];
     ExpiryByFollowersClock, Default, true, ["replicas"];

@@ -90,10 +90,11 @@ impl World {
         inner.servers.get(&leader).filter(|server| server.up).map(|_| leader)
     }
 
-    /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if the
-    /// server was already down.
+    /// Cuts a server's power, or with [`Kept::All`] kills only its process. Unsynced writes are
+    /// lost, except for `kept`. Returns false if the server was already down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
-        let Some(disk) = self.disk(id).filter(|_| self.is_up(id)) else { return false };
+        let Some(disk) = self.disk(id) else { return false };
+        let was_up = self.is_up(id);
         if kept != Kept::All && disk.unsynced() > 0 {
             hit(marks::WRITES_LOST);
             if self.leader() == Some(id) {
@@ -105,7 +106,10 @@ impl World {
         match kept {
             Kept::Nothing => disk.crash(),
             Kept::Writes(writes) => disk.crash_keeping(writes as usize),
-            Kept::All => disk.crash_keeping(usize::MAX),
+            Kept::All => disk.end_process(),
+        }
+        if !was_up {
+            return false;
         }
         // If all writes survive, only the process has died, and its machine closes the connections.
         self.server(id, |server| server.off = kept != Kept::All);
@@ -399,7 +403,7 @@ impl World {
             self.recorder().add(|history| history.failures.push(failure));
         }
         if let Some(disk) = self.disk(id) {
-            disk.crash_keeping(usize::MAX);
+            disk.end_process();
         }
         self.ended(id, failure);
     }

@@ -47,6 +47,8 @@ bank! {
     AppendBeforeSync = "append-before-sync",
     /// A sync's error is ignored.
     SyncErrorIgnored = "sync-error-ignored",
+    /// A start reads the log from the page cache, which still has the data of a failed sync.
+    StartTrustsCache = "start-trusts-cache",
     /// A node that believes it is the leader serves linearizable reads without asking a quorum.
     LocalReadOnFormerLeader = "local-read-on-former-leader",
     /// A new leader counts sessions' deadlines from an outdated reading of the clock.

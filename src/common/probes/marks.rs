@@ -20,6 +20,8 @@ marks! {
     /// Entries or a vote were written, and the power was cut before they were synced.
     WRITES_LOST = "power was cut before a sync",
     DISK_FAILED = "disk failed under the log",
+    /// A member started while the page cache had writes that its disk lacked.
+    CACHE_AHEAD_OF_DISK = "start after a failed sync",
     /// A follower removed entries that conflict with the leader's.
     LOG_TRUNCATED = "follower truncated its log",
     LOG_PURGED = "log was purged after a snapshot",

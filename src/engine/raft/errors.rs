@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::failure::is_full;
+use super::failure::{is_disks_fault, is_full};
 
 /// The advice that is included in errors about a damaged disk. It explains what may be lost, and
 /// what the operator should do next.
@@ -18,7 +18,7 @@ pub enum StartError {
     #[cfg(not(madsim))]
     #[error("can't set up TLS on the peer port: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
-    #[error("{path}: {error}; check that the directory exists and that this user may write to it", path = .path.display())]
+    #[error("{path}: {error}; {advice}", path = .path.display(), advice = advice_for(.error))]
     Io { path: PathBuf, error: std::io::Error },
     #[error("{path} is in use by another process; stop it, or name another data directory", path = .path.display())]
     InUse { path: PathBuf },
@@ -60,6 +60,17 @@ pub enum StartError {
     Listen { address: std::net::SocketAddr, error: std::io::Error },
     #[error("raft can't start: {0}")]
     Raft(String),
+}
+
+fn advice_for(error: &std::io::Error) -> &'static str {
+    if is_disks_fault(error) {
+        "read the kernel's log, and start the member again once its disk works. If the disk keeps failing, start the \
+         member with an empty directory on another disk"
+    } else if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem {
+        "mount the file system for writing. If it has made itself read-only, the kernel's log says why"
+    } else {
+        "check that the directory exists and that this user may write to it"
+    }
 }
 
 impl StartError {

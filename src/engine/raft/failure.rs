@@ -63,6 +63,11 @@ pub fn says_full(message: &str) -> bool {
     [Errno::NOSPC, Errno::DQUOT].into_iter().any(|code| message.contains(&io::Error::from(code).to_string()))
 }
 
+/// Whether the error comes from a failing disk, or from the pages that such a disk left cached.
+pub fn is_disks_fault(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::ResourceBusy || Errno::from_io_error(error) == Some(Errno::IO)
+}
+
 /// Whether the error means a full disk or an exceeded quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

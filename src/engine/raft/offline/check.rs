@@ -15,14 +15,15 @@ use ringfence_proto::storage as pb;
 
 use crate::{
     StartError,
+    failure::is_disks_fault,
     storage::{
-        backends::{Flaw, Mark, disk::DiskEngine},
+        backends::{Flaw, Mark, disk::DiskEngine, layout},
         disk::{
             self, directory, misplaced,
             verdict::{self, Contents, Verdict},
         },
         log_store::scan::{self, Scan},
-        snapshots::{SUFFIX, format},
+        snapshots::{SUFFIX, files::reload, format},
     },
 };
 
@@ -44,6 +45,8 @@ pub enum CheckError {
     InUse(StartError),
     #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
     Denied(PathBuf),
+    #[error("{path}: {error}; the disk has failed, so read the kernel's log", path = .path.display())]
+    Disk { path: PathBuf, error: io::Error },
     #[error("{path}: {error}; check that it may be read, and that there is space for the copy (set TMPDIR to use another directory)", path = .path.display())]
     Io { path: PathBuf, error: io::Error },
 }
@@ -52,6 +55,7 @@ impl CheckError {
     fn of(path: &Path, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::PermissionDenied => Self::Denied(path.to_owned()),
+            _ if is_disks_fault(&error) => Self::Disk { path: path.to_owned(), error },
             _ => Self::Io { path: path.to_owned(), error },
         }
     }
@@ -220,6 +224,7 @@ pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
 
 /// Copies the log's files, skipping any that don't exist. Returns their total size in bytes.
 fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
+    layout::reload_all(&directory.join("log")).map_err(|error| CheckError::of(directory, error))?;
     let mut bytes = 0;
     for name in ["log", "log.tail", "log.synced"] {
         let (from, to) = (directory.join(name), copies.join(name));
@@ -297,6 +302,7 @@ fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, C
 }
 
 fn check_snapshot(file: &Path, cluster: u64) -> io::Result<Snapshot> {
+    reload(file)?;
     let input = File::open(file)?;
     let bytes = input.metadata()?.len();
     let (found, meta, state) = format::read_any(&mut io::BufReader::new(input))?;

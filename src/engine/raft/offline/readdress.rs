@@ -95,7 +95,10 @@ fn in_snapshots(place: &Path, cluster: u64, listed: &[Member]) -> io::Result<Vec
     directory::give_to_owner(place)?;
     for name in files.list()?.iter().filter(|name| name.ends_with(SUFFIX)) {
         // The server skips a damaged snapshot too.
-        let Ok((mut meta, state)) = format::read(&mut *files.open(name)?.0, cluster) else { continue };
+        let (mut input, _) = files.open(name)?;
+        let Ok((mut meta, state)) = files.reload(name).and_then(|()| format::read(&mut *input, cluster)) else {
+            continue;
+        };
         let new = changed(meta.last_membership.membership(), listed)?;
         if new != *meta.last_membership.membership() {
             meta.last_membership = StoredMembership::new(*meta.last_membership.log_id(), new);

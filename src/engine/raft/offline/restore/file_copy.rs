@@ -17,7 +17,7 @@ use crate::{
         backends::{Mark, salvage::Salvaged},
         disk::{self, directory},
         log_store::record,
-        snapshots::{SUFFIX, format},
+        snapshots::{SUFFIX, files::reload, format},
     },
     types::{LogEntry, LogId, Payload},
 };
@@ -84,6 +84,7 @@ impl FileCopy {
         files.retain(|file| file.to_string_lossy().ends_with(SUFFIX));
         files.sort();
         files.into_iter().rev().find_map(|file| {
+            reload(&file).ok()?;
             let (meta, state) =
                 format::read(&mut BufReader::new(File::open(&file).ok()?), self.identity.cluster).ok()?;
             Some((file, meta.last_log_id?, state))

@@ -24,6 +24,7 @@ use ringfence_codec::{
 };
 use ringfence_consensus::Member;
 use ringfence_core::{Command, Entry, State, levels::LEVEL_NEWEST, query::Stats};
+use ringfence_machine::page_cache;
 use ringfence_proto::storage::{BackupHeader, Origin};
 
 use crate::{
@@ -147,6 +148,7 @@ fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
 
 /// Reads a backup or snapshot file, and detects its format from the first bytes.
 fn find(input: File, directory: &Path) -> io::Result<Found> {
+    page_cache::reload(&input)?;
     let is_file = input.metadata()?.is_file();
     let mut input = BufReader::new(input);
     if input.fill_buf()?.starts_with(format::MAGIC) {

@@ -2,7 +2,7 @@
 //! [marker](super::sync_marker) file that reveals whether the database has lost data. See
 //! `docs/decisions/the-log-in-sled.md`.
 //!
-//! These invariants hold after any crash:
+//! These invariants hold after any crash or failed sync, for the files as the disk has them:
 //!
 //! - The batch that the marker names is durable in the database.
 //! - If the marker names the database's last batch, the marker's digest equals the database's
@@ -86,6 +86,7 @@ impl DiskEngine {
     /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
     /// disk.
     pub fn open(path: &Path) -> io::Result<Self> {
+        layout::reload_all(path)?;
         layout::expect_complete(path, None)?;
         OPENING.set(Some(path.to_owned()));
         let opened = Database::open(path);

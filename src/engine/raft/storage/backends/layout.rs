@@ -1,4 +1,5 @@
-//! Checks that all of a log's files exist, both at the start and while the engine runs.
+//! Checks that all of a log's files exist, both at the start and while the engine runs, and that a
+//! start reads them from the disk.
 //!
 //! On its first start, a member creates the database, makes it durable, and only then creates the
 //! sync marker. So even after a crash, a marker proves that the database once existed.
@@ -15,6 +16,7 @@ use super::{
     sync_marker::{self, Marked},
     tail,
 };
+use crate::storage::snapshots::files::reload;
 
 /// Returns a file's length; `None` if it doesn't exist.
 fn length(file: &Path) -> io::Result<Option<u64>> {
@@ -60,6 +62,17 @@ pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
         expect(beside(database, tail::SUFFIX), tail::SEGMENT_BYTES as u64, proof)?;
     }
     Ok(())
+}
+
+/// [Reloads](reload) each of this log's files that exists.
+pub fn reload_all(database: &Path) -> io::Result<()> {
+    let mut files = vec![beside(database, sync_marker::SUFFIX), beside(database, tail::SUFFIX)];
+    if database.is_dir() {
+        for entry in fs::read_dir(database)? {
+            files.push(entry?.path());
+        }
+    }
+    files.iter().filter(|file| file.is_file()).try_for_each(|file| reload(file))
 }
 
 /// The device and inode numbers of the files that a running engine has open. The engine uses them

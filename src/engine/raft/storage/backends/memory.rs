@@ -1,8 +1,12 @@
-//! A simulated disk that keeps the log, marks and files in memory. A simulated crash loses
-//! everything that wasn't synced.
+//! A simulated disk that keeps the log, marks and files in memory. It fails as Linux does:
+//!
+//! - Reads see the page cache, which outlives a process. A power cut loses what wasn't synced.
+//! - A failed sync stores any part of its data. The rest stays readable, but no later sync stores
+//!   it. It is gone once the cache is dropped or the power is cut, even if later data was synced.
+//! - A rename whose sync fails has still happened.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read},
     ops::Range,
     sync::Arc,
@@ -17,9 +21,6 @@ use crate::storage::snapshots::files::{FileWriter, Files};
 
 /// A simulated disk. Its contents survive when a node stops and restarts within the same process.
 /// Clones refer to the same disk.
-///
-/// After [`MemoryDisk::crash`], only synced data remains. If a node exits without such a crash,
-/// unsynced data remains too, as it would in a kernel's page cache.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -29,19 +30,51 @@ pub struct MemoryDisk {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The number of crashes so far. Handles that were opened before the last crash stop working.
+    /// The number of processes that have ended so far. Their handles stop working.
     generation: u64,
+    /// The log as reads see it.
     log: Log,
     synced: Log,
     /// The writes since the last sync, in order.
     pending: Vec<Write>,
     files: BTreeMap<String, Bytes>,
+    /// The files whose content is only in the cache, because their sync failed.
+    unwritten: BTreeSet<String>,
     fail_syncs: bool,
     hold_syncs: bool,
     full: bool,
     /// The free bytes to report; `None` means unlimited.
     room: Option<u64>,
     sync_time: Duration,
+}
+
+impl Inner {
+    /// Stores the first `writes` pending writes. The others will never be stored.
+    fn store(&mut self, writes: usize) {
+        for write in self.pending.drain(..).take(writes) {
+            self.synced.apply(&write);
+        }
+    }
+
+    fn sync_log(&mut self) -> io::Result<()> {
+        if self.fail_syncs {
+            // This varies the stored part without a random draw, which would change a seed's run.
+            self.store(self.generation as usize % (self.pending.len() + 1));
+            return Err(failed_sync());
+        }
+        self.store(usize::MAX);
+        Ok(())
+    }
+
+    /// A file's content as the disk has it: an unwritten block reads as zeros.
+    fn stored_file(&self, name: &str) -> Option<Bytes> {
+        let cached = self.files.get(name)?;
+        Some(if self.unwritten.contains(name) { vec![0; cached.len()].into() } else { cached.clone() })
+    }
+
+    fn stored_files(&self) -> BTreeMap<String, Bytes> {
+        self.files.keys().filter_map(|name| Some((name.clone(), self.stored_file(name)?))).collect()
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -77,12 +110,31 @@ impl MemoryDisk {
     /// Cuts the power like [`MemoryDisk::crash`], but the first `writes` unsynced writes survive.
     pub fn crash_keeping(&self, writes: usize) {
         let mut inner = self.inner.lock();
-        let inner = &mut *inner;
         inner.generation += 1;
-        for write in inner.pending.drain(..).take(writes) {
-            inner.synced.apply(&write);
-        }
+        inner.store(writes);
         inner.log = inner.synced.clone();
+        inner.files = inner.stored_files();
+        inner.unwritten.clear();
+    }
+
+    /// Simulates the end of the node's process: open handles stop working, and the cache stays.
+    pub fn end_process(&self) {
+        self.inner.lock().generation += 1;
+    }
+
+    /// Syncs the log and drops its cache, as [`DiskEngine::open`](super::disk::DiskEngine::open)
+    /// does on a real disk.
+    pub(crate) fn reload_log(&self) -> io::Result<()> {
+        let mut inner = self.inner.lock();
+        inner.sync_log()?;
+        #[cfg(madsim)]
+        if (&inner.log.records, &inner.log.marks) != (&inner.synced.records, &inner.synced.marks) {
+            ringfence_probes::hit(ringfence_probes::marks::CACHE_AHEAD_OF_DISK);
+        }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(StartTrustsCache => return Ok(()));
+        inner.log = inner.synced.clone();
+        Ok(())
     }
 
     /// Cuts the power and deletes the log with its marks. The snapshots stay.
@@ -111,7 +163,7 @@ impl MemoryDisk {
     pub fn roll_back_to(&self, copy: &Self) {
         let (synced, files) = {
             let copy = copy.inner.lock();
-            (copy.synced.clone(), copy.files.clone())
+            (copy.synced.clone(), copy.stored_files())
         };
         self.crash();
         let mut inner = self.inner.lock();
@@ -193,6 +245,10 @@ fn no_file(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file"))
 }
 
+fn failed_sync() -> io::Error {
+    io::Error::other("the sync failed (injected fault)")
+}
+
 fn full() -> io::Error {
     io::Error::new(io::ErrorKind::StorageFull, "no space is left on the disk")
 }
@@ -207,7 +263,7 @@ impl Handle {
     fn with<T>(&self, use_it: impl FnOnce(&mut Inner) -> T) -> io::Result<T> {
         let mut inner = self.disk.inner.lock();
         if inner.generation != self.generation {
-            return Err(io::Error::other("the disk is gone: power was cut"));
+            return Err(io::Error::other("the disk is gone: the process has ended, or power was cut"));
         }
         Ok(use_it(&mut inner))
     }
@@ -230,18 +286,7 @@ impl LogEngine for Handle {
 
     fn sync(&self) -> io::Result<()> {
         self.disk.released.wait_while(&mut self.disk.inner.lock(), |inner| inner.hold_syncs);
-        self.with(|inner| {
-            if inner.fail_syncs {
-                // Behave like Linux after a failed sync: drop the unwritten data, and let the next
-                // sync succeed.
-                inner.pending.clear();
-                return Err(io::Error::other("the sync failed (injected fault)"));
-            }
-            for write in std::mem::take(&mut inner.pending) {
-                inner.synced.apply(&write);
-            }
-            Ok(())
-        })?
+        self.with(Inner::sync_log)?
     }
 
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
@@ -297,8 +342,16 @@ impl Files for Handle {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
-        self.with(|_| ())?;
+        self.remove(name)?;
         Ok(Box::new(Writing { handle: self.clone(), name: name.to_owned(), bytes: Vec::new() }))
+    }
+
+    fn reload(&self, name: &str) -> io::Result<()> {
+        self.with(|inner| {
+            let stored = inner.stored_file(name).ok_or_else(|| no_file(name))?;
+            inner.files.insert(name.to_owned(), stored);
+            Ok(())
+        })?
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
@@ -311,16 +364,23 @@ impl Files for Handle {
         self.with(|inner| {
             let bytes = inner.files.remove(from).ok_or_else(|| no_file(from))?;
             inner.files.insert(to.to_owned(), bytes);
-            Ok(())
+            inner.unwritten.remove(to);
+            if inner.unwritten.remove(from) {
+                inner.unwritten.insert(to.to_owned());
+            }
+            if inner.fail_syncs { Err(failed_sync()) } else { Ok(()) }
         })?
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.with(|inner| drop(inner.files.remove(name)))
+        self.with(|inner| {
+            inner.files.remove(name);
+            inner.unwritten.remove(name);
+        })
     }
 }
 
-/// A file being written. It appears on the disk only when it is synced.
+/// A file being written. It appears in the directory at its first sync.
 struct Writing {
     handle: Handle,
     name: String,
@@ -345,11 +405,18 @@ impl FileWriter for Writing {
     fn sync(&mut self) -> io::Result<()> {
         let bytes = Bytes::copy_from_slice(&self.bytes);
         self.handle.with(|inner| {
-            if inner.fail_syncs {
-                return Err(io::Error::other("the sync failed (injected fault)"));
+            let earlier = inner.files.insert(self.name.clone(), bytes);
+            if !inner.fail_syncs {
+                return Ok(());
             }
-            inner.files.insert(self.name.clone(), bytes);
-            Ok(())
+            if earlier.is_none_or(|synced| synced.len() < self.bytes.len()) {
+                inner.unwritten.insert(self.name.clone());
+            }
+            Err(failed_sync())
         })?
     }
 }
+
+#[cfg(test)]
+#[path = "memory_tests.rs"]
+mod tests;

@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use super::{
     Mark,
     chunks::{Joined, parse_key},
+    layout,
     sled::{ID, NUMBER, segment_bytes},
     sync_marker::Marked,
 };
@@ -45,6 +46,7 @@ struct Message {
 impl Salvaged {
     /// Reads the database in this directory into memory, and changes nothing.
     pub fn read(path: &Path) -> io::Result<Self> {
+        layout::reload_all(path)?;
         let file = Bytes::from(fs::read(path.join("db"))?);
         let (mut messages, mut unread) = (Vec::new(), Vec::new());
         for segment in file.chunks(segment_bytes(path)?.max(1)) {

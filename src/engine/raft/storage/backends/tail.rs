@@ -55,7 +55,8 @@ struct Frame {
 
 impl Tail {
     /// Opens the tail beside a database whose last batch has the number `after`. Returns `None` if
-    /// there is no tail.
+    /// there is no tail. The file must be synced: if a power cut interrupts the move into the
+    /// database, the next start must find the same frames again.
     ///
     /// # Errors
     /// A [`Flaw`] if the batch numbers have a gap, or an I/O error from the disk.
@@ -66,10 +67,6 @@ impl Tail {
             opened => opened?,
         };
         let count = file.metadata()?.len() / SEGMENT_BYTES as u64;
-        // Sync the tail first, because a killed server may have left the last frame unsynced. If a
-        // power cut interrupts the move into the database, the next start must find the same frames
-        // again.
-        file.sync_all()?;
         let mut tail = Self { file, path, after, segments: Vec::new(), last: after, ids: BTreeSet::new() };
         let mut runs = Vec::new();
         for segment in 0..count {

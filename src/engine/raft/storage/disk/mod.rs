@@ -91,7 +91,10 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
             let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
             (engine.clone(), Arc::new(files), Some(Arc::new(lock)))
         }
-        DataPlace::Memory(disk) => (Arc::new(disk.open()), Arc::new(disk.open()), None),
+        DataPlace::Memory(disk) => {
+            disk.reload_log().map_err(at)?;
+            (Arc::new(disk.open()), Arc::new(disk.open()), None)
+        }
     };
     if lock.is_some() {
         directory::give_all_to_owner(&path).map_err(at)?;

@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use ringfence_machine::page_cache;
+
 use crate::storage::{
     backends::rules::{Rule, kept},
     disk::directory::give_to_owner,
@@ -28,6 +30,10 @@ pub trait Files: Send + Sync + 'static {
     /// Creates an empty file, replacing any file with this name.
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
 
+    /// Makes reads of a file return only what the disk has. Call it before you rely on a file that
+    /// an earlier process wrote.
+    fn reload(&self, name: &str) -> io::Result<()>;
+
     /// Opens a file for reading, and returns its length too. The reader keeps working even if the
     /// file is removed meanwhile.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
@@ -47,6 +53,14 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Makes reads of a file return only what the disk has. See [`page_cache`].
+pub fn reload(path: &Path) -> io::Result<()> {
+    page_cache::reload(&File::open(path)?).map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => io::Error::new(error.kind(), format!("{}: {error}", path.display())),
+        _ => error,
+    })
+}
+
 /// A directory in the real file system.
 #[derive(Debug)]
 pub struct RealFiles {
@@ -58,6 +72,8 @@ impl RealFiles {
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         sync_parent(directory)?;
+        // An earlier process may have ended between a rename and its sync.
+        File::open(directory)?.sync_all()?;
         Ok(Self { directory: directory.to_owned() })
     }
 }
@@ -112,6 +128,10 @@ impl Files for RealFiles {
         let file = File::create(&path)?;
         give_to_owner(&path)?;
         Ok(Box::new(io::BufWriter::new(IncrementalSync { file, unsynced: 0 })))
+    }
+
+    fn reload(&self, name: &str) -> io::Result<()> {
+        reload(&self.directory.join(name))
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {

@@ -119,8 +119,9 @@ impl Snapshots {
         };
         let snapshots = Self { inner: Arc::new(inner) };
         for name in names.into_iter().rev() {
+            let reloaded = files.reload(&name);
             let (mut input, bytes) = files.open(&name)?;
-            match format::read(&mut *input, cluster) {
+            match reloaded.and_then(|()| format::read(&mut *input, cluster)) {
                 Ok((meta, state)) => {
                     let current = Current { meta, name, bytes, plain_bytes: plain_bytes(&state), state: Some(state) };
                     *snapshots.inner.current.lock() = Some(current);

@@ -15,6 +15,7 @@ use std::{
 
 use bytes::Buf as _;
 use prost::Message as _;
+use ringfence_machine::page_cache;
 use ringfence_proto::peer::LockRecords;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -39,7 +40,10 @@ pub fn read(directory: &Path) -> Option<Stored> {
     // Opening a pipe would block.
     let served = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?.modified().ok()?;
     let mut bytes = Vec::new();
-    File::open(path).ok()?.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
+    let file = File::open(path).ok()?;
+    // If this fails, the cached content will do: the first save writes the whole file anew.
+    let _ = page_cache::reload(&file);
+    file.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
     let mut rest = bytes.strip_prefix(MAGIC).unwrap_or_default();
     let mut stored = Stored { instance: rest.try_get_u64().unwrap_or(0), served, records: Vec::new() };
     while let Some(records) = next_frame(&mut rest) {
