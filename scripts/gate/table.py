@@ -142,6 +142,8 @@ STEPS = [
                  real("torture", "long", "torture")),
     *sampled(real("naps", "long", "naps 120"), "naps 15"),
     real("hiccups", "long", "tests/compat/hiccups/run sample"),
+    *sampled(real("disks", "long", "tests/compat/disks/run"),
+             "tests/compat/disks/run ext4 full-pool appends"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),
              "scripts/languages examples python-grpc"),
