@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import mmap
 import os
+import re
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -79,18 +80,19 @@ def received_snapshot(trial: Trial) -> str:
     trial.start()
     trial.stop(0)
     trial.put(10, 200_000)
-    trial.put(400, 10)
+    trial.put(220, 10)
     for member in (1, 2):
         trial.processes[member].send_signal(signal.SIGSTOP)
     trial.launch(0)
-    until("the member listens", lambda: trial.request(0, "GET", "/healthz")[0] == 200)
+    until("the member listens", lambda: trial.request(0, "GET", "/livez")[0] == 200)
     trial.volume.trim()
     trial.volume.fail()
     for member in (1, 2):
         trial.processes[member].send_signal(signal.SIGCONT)
 
     def has_failed() -> bool:
-        return trial.has_exited(0) or any("sending a snapshot failed" in trial.log(it) for it in (1, 2))
+        refusals = re.findall(r"sending a snapshot failed.*os error", trial.log(1) + trial.log(2))
+        return trial.has_exited(0) or bool(refusals)
 
     until("the snapshot or the log fails", has_failed)
     failed = "the log" if trial.has_exited(0) else "the snapshot"
@@ -120,6 +122,7 @@ def copies(trial: Trial) -> str:
     """An operator copies files to the failing disk. Only the page cache has their contents."""
     trial.flags += FREQUENT_SNAPSHOTS
     trial.start()
+    trial.put(3, 200_000)
     trial.put(110, 100)
     newest = until("a snapshot", lambda: snapshots(trial, 0))[-1].read_bytes()
     cli = os.environ["RINGFENCE_CLI"]

@@ -26,7 +26,7 @@ def play(file_system: str, failure: str, name: str) -> str:
             return case.play(Trial(home, volume, cleanups, case.members, case.struck))
         except Exception:
             for log in sorted(home.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-10:], sep="\n")
+                print(log.name, *log.read_text().splitlines()[-6:], sep="\n")
             raise
 
 

@@ -6,10 +6,11 @@ import fcntl
 import os
 import shutil
 import struct
+import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
-from testbed import output
+from testbed import expect, output, until
 
 # XFS needs at least 300 MiB.
 SIZE_BYTES = 512 << 20
@@ -59,16 +60,18 @@ class Volume:
         if self.failure == "outage":
             self.limit_device(512)
         else:
-            self.resize_pool(shutil.disk_usage(self.pool).used)
+            # A pool can't shrink below its content, which may grow meanwhile.
+            until("the pool is full", lambda: self.resize_pool(shutil.disk_usage(self.pool).used))
 
     def repair(self) -> None:
         if self.failure == "outage":
             self.limit_device(0)
         else:
-            self.resize_pool(2 * SIZE_BYTES)
+            expect(self.resize_pool(2 * SIZE_BYTES), True)
 
-    def resize_pool(self, size_bytes: int) -> None:
-        output("mount", "-o", f"remount,size={size_bytes}", self.pool)
+    def resize_pool(self, size_bytes: int) -> bool:
+        command = ["mount", "-o", f"remount,size={size_bytes}", str(self.pool)]
+        return subprocess.call(command, stderr=subprocess.DEVNULL) == 0
 
     def limit_device(self, size_bytes: int) -> None:
         """Makes each access beyond this size fail. 0 lifts the limit."""
