@@ -96,6 +96,11 @@ pub const EXPECTED: &[Expected] = expected! {
     ReleaseFreesSuccessor, Default, true, ["one_owner", "queue_order"];
     CancelledWaiterStays, Default, true, ["queue_order", "progress"];
     ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"];
+    TicketTermIgnored, Network, false, ["one_effect", "linearizable_keys"];
+    EveryCopyAdmitted, Network, false, ["one_effect", "linearizable_keys"];
+    SnapshotHidesTicket, Network, false, ["one_effect", "linearizable_keys"];
+    MissingPlacementsIgnored, Network, false, ["one_effect", "linearizable_keys"];
+    EarlierVersionTrusted, Network, false, ["one_effect", "linearizable_keys"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"];
     ReaderOvertakesWriter, Default, true, ["queue_order", "one_owner"];

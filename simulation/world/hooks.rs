@@ -4,6 +4,7 @@ use std::{rc::Rc, sync::Weak, time::Duration};
 
 use futures::channel::oneshot;
 use madsim::task::NodeId;
+use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 
 use super::{
@@ -61,6 +62,10 @@ impl hooks::World for WorldHooks {
         let Some(from) = here() else { return Fate::Deliver };
         let now = world.recorder().now();
         world.inner().net.fate(from, message, now)
+    }
+
+    fn runs_earlier_version(&self, server: u64) -> bool {
+        self.world().and_then(|world| world.level(server)).is_some_and(|level| level < LEVEL_NEWEST)
     }
 
     fn transit(&self, from: NodeId, to: NodeId) -> Transit {

@@ -90,6 +90,16 @@ bank! {
     CancelledWaiterStays = "cancelled-waiter-stays",
     /// A forwarded write is applied twice.
     ForwardedTwice = "forwarded-twice",
+    /// A leader appends a forwarded batch whose ticket names one of its former terms.
+    TicketTermIgnored = "ticket-term-ignored",
+    /// A leader appends each copy of a forwarded batch.
+    EveryCopyAdmitted = "every-copy-admitted",
+    /// A follower takes a batch for lost although a snapshot may have held it.
+    SnapshotHidesTicket = "snapshot-hides-ticket",
+    /// A follower takes a batch for lost although an entry without placements may have held it.
+    MissingPlacementsIgnored = "missing-placements-ignored",
+    /// A follower relies on a leader of an earlier version to check its tickets.
+    EarlierVersionTrusted = "earlier-version-trusted",
     /// A stale read ignores the smallest revision that the client asked for.
     StaleBehindMinRevision = "stale-behind-min-revision",
     /// A semaphore admits one more owner than it has permits.

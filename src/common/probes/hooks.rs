@@ -135,6 +135,10 @@ pub trait World {
     fn send_time(&self, _to: u64, _bytes: usize) -> Duration {
         Duration::ZERO
     }
+    /// Whether this server stands for one of an earlier version.
+    fn runs_earlier_version(&self, _server: u64) -> bool {
+        false
+    }
     /// Reports that the current server is about to apply entries.
     fn applies(&self);
     /// Returns the delay with which the current server learns that a read is confirmed.
@@ -251,6 +255,12 @@ pub fn trusted(session: u64, ttl: Duration, sent_ns: u64, length: Duration) {
 /// See [`World::stamped`].
 pub fn stamped(term: u64, clock_ms: u64) {
     ask(|world| world.stamped(term, clock_ms));
+}
+
+/// See [`World::runs_earlier_version`].
+#[must_use]
+pub fn runs_earlier_version(server: u64) -> bool {
+    ask(|world| world.runs_earlier_version(server))
 }
 
 /// See [`World::confirmed`].

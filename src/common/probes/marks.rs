@@ -59,6 +59,8 @@ marks! {
     /// A leader proposed a write and no quorum answered.
     WRITE_WITHOUT_QUORUM = "write ended without an answer of a quorum",
     WRITE_FORWARDED = "write was forwarded",
+    BATCH_LOST = "batch was resent because its term ended without it",
+    BATCH_COPIED = "batch was sent again to the same leader",
     COMMITTED_EARLY = "follower committed an entry on a notice",
     ANSWERED_BY_FOLLOWER = "follower took a reply from its own state",
     /// A retried request got the cached reply of its first attempt.

@@ -1,6 +1,9 @@
 //! The port on which this member answers the others.
 
-pub mod early_commit;
+pub mod copies;
+#[cfg(madsim)]
+mod earlier_version;
+mod early_commit;
 mod links;
 pub mod listen;
 mod merge;

@@ -8,7 +8,8 @@
 //!
 //! Invariants:
 //!
-//! - A write is resent only if it certainly wasn't applied, or if it is idempotent.
+//! - A write is resent only if it certainly wasn't applied, or if it is idempotent. [`batch`] has
+//!   the rules.
 //! - Each call gets exactly one answer.
 //! - No batch is stamped before the leader has started the clock for its term.
 

@@ -35,6 +35,7 @@ impl Connection<'_> {
         let closes = matches!(commands[..], [Command::CloseSession { .. }]);
         let first = RequestId { session, sequence: self.sequence };
         let written = service.write_in_order(commands, first, self.client.connection);
+        assert!(self.group.is_none(), "a resent group could follow the next one");
         self.group = Some(if closes {
             // The reply to `closeSession` must follow the events for the deleted ephemeral nodes,
             // but it carries no revision to wait for. So the member catches up before it replies.
