@@ -42,7 +42,7 @@ pub struct Own {
 #[derive(Clone, Copy, Default)]
 pub struct Disk {
     pub is_full: bool,
-    /// The disk stalls, and the other members commit without it.
+    /// The disk has stalled for too long, and the other members commit without it.
     pub is_left_behind: bool,
     /// The disk stalls, or did a moment ago.
     pub is_unsteady: bool,

@@ -35,6 +35,11 @@ impl Cache {
         self.entries.front().map(|entry| entry.log_id.index)
     }
 
+    /// About the memory that the cached entries take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Adds the next entry.
     pub fn push(&mut self, entry: LogEntry) {
         let (now, index) = (Instant::now(), entry.log_id.index);

@@ -112,6 +112,11 @@ impl LogStore {
         self.shared.index.lock().end()
     }
 
+    /// About the memory that the newest entries take, including all that aren't durable yet.
+    pub fn cached_bytes(&self) -> usize {
+        self.shared.index.lock().cache.bytes()
+    }
+
     /// The durable vote. This member has granted no newer vote, and followed no newer leader.
     pub fn vote(&self) -> Option<Vote> {
         self.shared.index.lock().vote
