@@ -2,7 +2,7 @@
 //!
 //! When the leader's replication stream breaks, this node probes the leader's peer port. If the
 //! port is closed, the leader's process is gone. The voters then stand for election right away,
-//! staggered by id so that votes don't split.
+//! staggered by [rank](super::ranking) so that votes don't split.
 //!
 //! A voter starts the election as if leadership had been transferred to it. An ordinary election
 //! would have to wait for the leader lease: the time after a leader's message during which a voter
@@ -95,6 +95,7 @@ impl DeadLeaderDetector {
 
     /// Returns `None` if this node no longer follows `leader`, or can't stand for election.
     fn suspect(&self, leader: u64) -> Option<Suspect> {
+        let rank = self.eligibility.rank(leader)?.ahead;
         let metrics = self.eligibility.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         if !self.eligibility.may_stand()
@@ -104,9 +105,6 @@ impl DeadLeaderDetector {
             return None;
         }
         let address = metrics.membership_config.get_node(&leader)?.peer.clone();
-        let mut others: Vec<u64> = metrics.membership_config.voter_ids().filter(|id| *id != leader).collect();
-        others.sort_unstable();
-        let rank = others.iter().position(|id| *id == metrics.id)?;
-        Some(Suspect { vote: metrics.vote, address, rank: u32::try_from(rank).ok()? })
+        Some(Suspect { vote: metrics.vote, address, rank })
     }
 }

@@ -35,7 +35,6 @@ pub struct Driver {
     pub eligibility: Arc<Eligibility>,
     pub alarms: Alarms,
     pub timeouts: Timeouts,
-    pub priority: u32,
 }
 
 impl Driver {
@@ -95,7 +94,7 @@ impl Driver {
         Own {
             id: server.id,
             term: server.vote.leader_id.term,
-            priority: self.priority,
+            priority: self.eligibility.priority,
             leader,
             silence: if leads { data.last_quorum_acked.map(|acked| acked.elapsed()) } else { heard },
             voters: members.membership().get_joint_config().clone(),

@@ -5,17 +5,20 @@
 //! cluster's clock then stops, so that no session expires because of a disk or network fault.
 
 use std::{
+    collections::BTreeSet,
     pin::pin,
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
 use futures::future::select;
+use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
     policy::{Contact, Disk},
+    ranking::{Rank, rank},
     table::Table,
 };
 use crate::{
@@ -27,6 +30,8 @@ use crate::{
 /// A member's eligibility to lead.
 pub struct Eligibility {
     pub raft: Raft,
+    /// This member's `leader_priority`.
+    pub priority: u32,
     free_space: Arc<FreeSpace>,
     stall: Arc<Stall>,
     pub heard: LeaderContact,
@@ -43,10 +48,22 @@ pub struct Eligibility {
 }
 
 impl Eligibility {
-    pub fn new(raft: Raft, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
+    pub fn new(raft: Raft, priority: u32, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
         let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
         let (heard, stops_clock, contact, contact_changed, outage_began) = Default::default();
-        Self { raft, free_space, stall, heard, table, stops_clock, contact, contact_changed, outage_began, postponed }
+        Self {
+            raft,
+            priority,
+            free_space,
+            stall,
+            heard,
+            table,
+            stops_clock,
+            contact,
+            contact_changed,
+            outage_began,
+            postponed,
+        }
     }
 
     pub fn disk(&self) -> Disk {
@@ -61,6 +78,14 @@ impl Eligibility {
 
     pub fn may_stand(&self) -> bool {
         self.disk().may_stand()
+    }
+
+    /// This member's place among the successors of `leader`; `None` if it isn't a voter.
+    pub(super) fn rank(&self, leader: u64) -> Option<Rank> {
+        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let (own, voters) =
+            (*self.raft.node_id(), members.voter_ids().filter(|id| *id != leader).collect::<BTreeSet<_>>());
+        voters.contains(&own).then(|| rank(own, self.priority, &voters, &self.table.lock()))
     }
 
     /// Whether this member is the leader but has lost contact with a majority.

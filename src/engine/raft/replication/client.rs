@@ -4,7 +4,7 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -76,6 +76,8 @@ pub struct Network {
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
     pub notices: Notices,
+    /// Set while the leader's silence, without this member's own pauses, is below the timeout.
+    pub trusts_leader: Arc<AtomicBool>,
 }
 
 /// openraft's client for one member.
@@ -375,6 +377,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.network.trusts_leader.load(Ordering::Acquire) {
+            return Err(rpc_error(Status::unavailable("this member hasn't missed its leader for long enough")));
+        }
         self.ask_pre_vote(&rpc, &option).await
     }
 
