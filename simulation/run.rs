@@ -304,6 +304,7 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         zookeeper: matches!(schedule.profile, Profile::ZooKeeper | Profile::Hiccups),
         redis: matches!(schedule.profile, Profile::Redis | Profile::Hiccups),
         hiccups: schedule.profile == Profile::Hiccups,
+        failing_leader: schedule.failing_leader(),
         sets: schedule.profile == Profile::Sets,
         moments: schedule.has_moments(),
         without,

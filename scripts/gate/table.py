@@ -109,7 +109,7 @@ STEPS = [
     simulated("simulation", "simulated_test --no-fail-fast"),
     seeds("seeds", "--seeds 82 --from 3"),
     simulated("patterns", "pattern_seeds"),
-    seeds("hiccup-seeds", "--profile hiccups --seeds 6"),
+    seeds("hiccup-seeds", "--profile hiccups --seeds 10"),
     seeds("moments", "--profile moments --seeds 6"),
     seeds("zookeeper-seeds", "--profile zookeeper --seeds 6"),
     seeds("redis-seeds", "--profile redis --seeds 6"),

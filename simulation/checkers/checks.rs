@@ -186,6 +186,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
         &["max_hold: never early", "max_hold: never late", "priorities", "sets: after the faults", "sets: waits"],
     ),
     (3, Seeds::Of(Profile::Hiccups), &["hiccups"]),
+    (10, Seeds::Of(Profile::Hiccups), &["hiccups: elections"]),
     (50, Seeds::Of(Profile::Mishaps), &["agreement: second cluster"]),
     (50, Seeds::Of(Profile::Lies), &["agreement: after a fork"]),
     (3, Seeds::Of(Profile::Fleet(Pattern::Once)), &["once: after the faults", "once: successes"]),

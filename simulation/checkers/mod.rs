@@ -119,7 +119,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("one_owner", "owners never conflict, in the log or in clients' beliefs", one_owner::check),
     ("holds", "a holder's news is about its own claim, and was true during the call", holds::check),
     ("looks", "lists and descriptions of locks and sessions show the revision that they name", looks::check),
-    ("hiccups", "a short pause or loss of packets only delays a caller", hiccups::check),
+    ("hiccups", "a hiccup or a failover only delays a caller", hiccups::check),
     ("dismissals", "no member calls a live session gone", dismissals::check),
     ("lock_history", "the lock history agrees with the log", lock_history::check),
     ("queue_order", "no waiter is overtaken or forgotten", queue_order::check),

@@ -1,4 +1,4 @@
-//! The calls of callers that don't retry, in worlds that have only hiccups.
+//! The calls of callers that don't retry, in worlds that have only hiccups or failovers.
 
 use super::ids::{Server, Time};
 
@@ -9,12 +9,6 @@ pub struct Try {
     pub server: Server,
     pub sent: Time,
     pub ended: Time,
-    pub failure: Option<Failure>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// The member can't tell whether the write took effect.
-    UnknownOutcome,
-    Other(String),
+    /// The error's message.
+    pub failure: Option<String>,
 }

@@ -11,7 +11,8 @@ pub enum Profile {
     /// which families of faults are enabled, and how intense they are.
     #[default]
     Default,
-    /// Only short pauses and short losses of packets. Callers that don't retry must see no error.
+    /// Only short pauses and short losses of packets, or only failovers. Callers that don't retry
+    /// must see no error.
     Hiccups,
     Calm,
     Five,
@@ -72,7 +73,7 @@ pub enum Pattern {
 /// Each profile with its name and a one-line description.
 const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
-    (Profile::Hiccups, "hiccups", "only short pauses and lost packets, which must fail no caller"),
+    (Profile::Hiccups, "hiccups", "only hiccups, or only failovers, which must fail no caller"),
     (Profile::Calm, "calm", "no faults at all"),
     (Profile::Five, "five", "as default, always five servers"),
     (Profile::Drift, "drift", "clocks beyond the allowance, where only fencing must hold"),

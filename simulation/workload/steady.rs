@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{kind::Kind, plain::calls::GrpcCaller, redis, worker::Worker, zookeeper};
 use crate::history::{
     self, Action, Answer, Ended, Mode, Server,
-    tries::{Failure, Try},
+    tries::Try,
     zookeeper::{Change, Request},
 };
 
@@ -44,24 +44,16 @@ fn once_ready<F: Future<Output = ()> + Send + 'static>(caller: GrpcCaller, work:
 }
 
 /// Makes a call, and records how it ended.
-async fn try_once<T, E: Into<Failure>>(
+async fn try_once<T, E: ToString>(
     recorder: history::Recorder,
     (what, server): (&'static str, Server),
     call: impl Future<Output = Result<T, E>>,
 ) -> Option<T> {
     let sent = recorder.now();
-    let outcome = call.await.map_err(Into::into);
+    let outcome = call.await.map_err(|error| error.to_string());
     let tried = Try { what, server, sent, ended: recorder.now(), failure: outcome.as_ref().err().cloned() };
     recorder.add(|history| history.tries.push(tried));
     outcome.ok()
-}
-
-impl From<Status> for Failure {
-    fn from(status: Status) -> Self {
-        let is_unknown =
-            ["not known whether", "request timed out"].iter().any(|words| status.message().contains(words));
-        if is_unknown { Self::UnknownOutcome } else { Self::Other(status.message().to_owned()) }
-    }
 }
 
 async fn writer(mut worker: Worker, caller: GrpcCaller) {
@@ -79,7 +71,7 @@ async fn writer(mut worker: Worker, caller: GrpcCaller) {
 async fn reader(mut worker: Worker, caller: GrpcCaller) {
     while !worker.stopped() {
         let question = RangeRequest { key: worker.key().into(), ..Default::default() };
-        let read = async { caller.ask(question).await.map_err(|status| Failure::Other(status.to_string())) };
+        let read = caller.ask(question);
         try_once(worker.recorder().clone(), ("a read", caller.server), read).await;
         worker.rest(50.0, 800.0).await;
     }
@@ -124,7 +116,6 @@ async fn watcher(worker: Worker, caller: GrpcCaller) {
     try_once(worker.recorder().clone(), ("a watch", caller.server), watched).await;
 }
 
-/// A member resends ZooKeeper's writes by itself, so not even an election excuses a failure.
 async fn zookeeper_client(mut worker: Worker, GrpcCaller { server, .. }: GrpcCaller) {
     let (recorder, mut session) = (worker.recorder().clone(), zookeeper::client::Session::lasting(TTL_MS));
     let work = async {
@@ -140,7 +131,6 @@ async fn zookeeper_client(mut worker: Worker, GrpcCaller { server, .. }: GrpcCal
     try_once(recorder.clone(), ("a ZooKeeper connection", server), answered(work)).await;
 }
 
-/// The same holds for Redis' writes.
 async fn redis_client(worker: Worker, GrpcCaller { server, patience }: GrpcCaller) {
     use history::redis::{Command, PREFIX};
     let mut client = redis::client::Client::new(worker, format!("{PREFIX}steady{server}"));
@@ -156,6 +146,6 @@ async fn redis_client(worker: Worker, GrpcCaller { server, patience }: GrpcCalle
     }
 }
 
-async fn answered<T>(call: impl Future<Output = Option<T>>) -> Result<T, Failure> {
-    call.await.ok_or_else(|| Failure::Other("an error, or no answer".to_owned()))
+async fn answered<T>(call: impl Future<Output = Option<T>>) -> Result<T, &'static str> {
+    call.await.ok_or("an error, or no answer")
 }

@@ -46,6 +46,8 @@ pub struct Plan {
     pub redis: bool,
     /// If true, the workers stay with one server each, and retry nothing.
     pub hiccups: bool,
+    /// The server that has no such callers, because it fails for longer.
+    pub failing_leader: Option<u64>,
     /// If true, workers take sets of locks, campaign with priorities, and hang under `max_hold`.
     pub sets: bool,
     /// If true, the workers in `workload/moments` bring about rare situations, and watches receive
@@ -85,6 +87,7 @@ impl Default for Plan {
             zookeeper: false,
             redis: false,
             hiccups: false,
+            failing_leader: None,
             sets: false,
             moments: false,
             without: None,
