@@ -1,15 +1,16 @@
 //! The rules that keep Ringfence's changes to Raft safe. The model can leave out any one of them.
 
 macro_rules! guards {
-    ($($(#[$doc:meta])+ $name:ident,)*) => {
+    ($kind:ident in $all:ident: $($(#[$doc:meta])+ $name:ident,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq)]
-        pub enum Guard { $($(#[$doc])+ $name,)* }
+        pub enum $kind { $($(#[$doc])+ $name,)* }
 
-        pub const GUARDS: &[Guard] = &[$(Guard::$name,)*];
+        pub const $all: &[$kind] = &[$($kind::$name,)*];
     };
 }
 
 guards! {
+    Guard in GUARDS:
     /// A leader announces only entries that are on its disk.
     LeaderSyncsFirst,
     /// A follower commits only entries that are on its disk.
@@ -46,4 +47,26 @@ guards! {
     SnapshotBringsVote,
     /// The member ignores a snapshot that was meant for an earlier run.
     SnapshotNamesRun,
+}
+
+guards! {
+    FateGuard in FATE_GUARDS:
+    /// The sender opens a ticket before it sends the batch.
+    TicketOpensFirst,
+    /// It takes a batch for lost only once it has applied an entry of a later leader.
+    SenderAppliesLaterEntry,
+    /// It doesn't if it has installed a snapshot meanwhile.
+    SnapshotLeavesDoubt,
+    /// Nor if an entry of the ticket's leader came without its placements.
+    MissingPlacementsLeaveDoubt,
+    /// It relies on a leader's checks only if that leader's messages announce them.
+    LeaderShowsThatItChecks,
+    /// It believes a refusal only if it has sent no other copy.
+    OnlySoleCopyIsRefused,
+    /// A leader appends a batch only in its ticket's term.
+    LeaderChecksTerm,
+    /// It appends one copy of each ticket.
+    LeaderAdmitsOneCopy,
+    /// It refuses a ticket that a later one of the same sender has reported as closed.
+    LeaderRefusesClosedTicket,
 }

@@ -1,14 +1,16 @@
-//! Searches all states of the [specification](spec). `tests/model/run --help` has the commands.
+//! Searches all states of the specifications, [`spec`] and [`fate`].
+//! `tests/model/run --help` has the commands.
 
+mod fate;
 mod guards;
 mod log;
 mod spec;
 
-use std::process::ExitCode;
+use std::{fmt::Debug, process::ExitCode};
 
 use stateright::{Checker as _, Model as _};
 
-use guards::{GUARDS, Guard};
+use guards::{FATE_GUARDS, FateGuard, GUARDS, Guard};
 use log::Log;
 use spec::{Bounds, LATE_MAX, Message, Spec, Step};
 
@@ -51,6 +53,29 @@ fn is_safe(bounds: Bounds, without: Option<Guard>, prints_steps: bool) -> bool {
     false
 }
 
+/// Like [`is_safe`], for the fate of a forwarded write.
+fn fate_is_safe(without: Option<FateGuard>, prints_steps: bool) -> bool {
+    let title = without.map_or_else(|| "A write's fate".to_owned(), |guard| format!("Without {guard:?}"));
+    let checker = fate::Spec { without }.checker().spawn_bfs().join();
+    let Some(path) = checker.discoveries().into_values().next() else {
+        println!("{title}: all {} states are safe", checker.unique_state_count());
+        return true;
+    };
+    let violation = path.last_state().violation().expect("a counterexample ends in a violation");
+    let steps = path.into_actions();
+    println!("{title}: {violation}, after {} steps", steps.len());
+    steps.iter().filter(|_| prints_steps).for_each(|step| println!("  {step:?}"));
+    false
+}
+
+fn refute_fate(guard: FateGuard, prints_steps: bool) -> Result<(), String> {
+    if fate_is_safe(Some(guard), prints_steps) {
+        Err(format!("The model must fail without {guard:?}."))
+    } else {
+        Ok(())
+    }
+}
+
 fn describe(step: Step) -> String {
     match step {
         Step::Receive(Message { from, term, body }) => format!("Receive {body:?} of term {term}, from member {from}"),
@@ -74,12 +99,18 @@ fn run(words: &[String]) -> Result<(), String> {
     };
     match words {
         [] => {
+            fate_is_safe(None, true).then_some(()).ok_or("The design is unsafe.")?;
+            FATE_GUARDS.iter().try_for_each(|guard| refute_fate(*guard, false))?;
             PROOFS.into_iter().try_for_each(prove)?;
             GUARDS.iter().try_for_each(|guard| refute(*guard, false))
         }
         [name] => {
-            let guard = GUARDS.iter().find(|guard| format!("{guard:?}").eq_ignore_ascii_case(name));
-            refute(*guard.ok_or(format!("There is no guard {name}. The guards are {GUARDS:?}."))?, true)
+            let is_named = |guard: &dyn Debug| format!("{guard:?}").eq_ignore_ascii_case(name);
+            if let Some(guard) = FATE_GUARDS.iter().find(|guard| is_named(guard)) {
+                return refute_fate(*guard, true);
+            }
+            let unknown = format!("There is no guard {name}. The guards are {GUARDS:?} and {FATE_GUARDS:?}.");
+            refute(*GUARDS.iter().find(|guard| is_named(guard)).ok_or(unknown)?, true)
         }
         _ => prove(parse_bounds(words).ok_or(format!(
             "Bounds are four numbers: 1 to 7 terms, up to {} entries, up to {LATE_MAX} late messages, and lost disks.",
