@@ -15,6 +15,7 @@ from step import Lane, Step
 
 NATIVE, SIMULATED, TOOLS, IDLE, REAL = Lane
 RELEASED = "tests/compat/released/run"
+HICCUPS = "tests/compat/hiccups/run"
 CLIENTS = "scripts/languages clients"
 # The clients' rules that keep two holders apart, and events complete.
 SAFETY_RULES = "1 2 3 5 6 8 9 10 11 12 15 16"
@@ -141,7 +142,8 @@ STEPS = [
     *only_in_all(real("broken-disk", "long", "broken_disk", "build-broken-disk"),
                  real("torture", "long", "torture")),
     *sampled(real("naps", "long", "naps 120"), "naps 15"),
-    real("hiccups", "long", "tests/compat/hiccups/run sample"),
+    *sampled(real("hiccups", "long", f"{HICCUPS} sample && {HICCUPS} elections --times 10"),
+             f"{HICCUPS} sample"),
     *sampled(real("disks", "long", "tests/compat/disks/run"),
              "tests/compat/disks/run ext4 full-pool appends"),
     real("released-programs", "compat", f"{RELEASED} programs"),

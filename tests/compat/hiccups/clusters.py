@@ -45,6 +45,7 @@ class Cluster:
                 self.ports[protocol] = [reserve_port(cleanups) for _ in members.all]
                 for flags, port in zip(members.own_flags, self.ports[protocol]):
                     flags.append(f"--{protocol.lower()}-listen=127.0.0.1:{port}")
+        self.programs = [self.servers.program for _ in self.servers.all]
         ports = ",".join(map(str, [*map(port_of, self.servers.peers), *elections]))
         self.between_members = f"-p tcp -m multiport --ports {ports}"
 
@@ -60,9 +61,13 @@ class Cluster:
 
     def start(self) -> None:
         for member in self.servers.all:
-            self.servers.launcher = ["setpriv", f"--regid={FIRST_GROUP + member}", "--clear-groups"]
-            self.servers.launch(member)
+            self.launch(member)
         self.settle()
+
+    def launch(self, member: int) -> None:
+        self.servers.launcher = ["setpriv", f"--regid={FIRST_GROUP + member}", "--clear-groups"]
+        self.servers.program = self.programs[member]
+        self.servers.launch(member)
 
     def settle(self) -> None:
         until("the members serve", lambda: all(map(self.servers.serves, self.servers.all)))
@@ -78,7 +83,7 @@ class Cluster:
         return until("a member leads", lambda: list(filter(self.leads, self.servers.all)))[0]
 
     def term(self) -> int:
-        """Only Ringfence's elections excuse anything, so the others' term is 0."""
+        """Only Ringfence's elections are reported, so the others' term is 0."""
         if not isinstance(self.servers, Members):
             return 0
         return int(self.servers.api("GET", "cluster")["term"])

@@ -54,8 +54,8 @@ def until_answered(callers: list[Caller]) -> None:
     until("all calls have ended", lambda: all(it.error or it.answered > now for it in short))
 
 
-def strike(cluster: Cluster, hiccup: str, seconds: float) -> tuple[list[Caller], bool]:
-    """Returns the callers that failed, and whether there was an election."""
+def strike(cluster: Cluster, hiccup: str, seconds: float) -> list[Caller]:
+    """Returns the callers that failed."""
     over = Event()
     with ExitStack() as cleanups:
         callers = [
@@ -84,19 +84,19 @@ def strike(cluster: Cluster, hiccup: str, seconds: float) -> tuple[list[Caller],
     )
     for line in sorted({f"{it.protocol}, {it.what}: {it.error[:160]}" for it in failed}):
         print("   ", line)
-    return failed, has_election
+    return failed
 
 
-def is_excused(caller: Caller, has_election: bool) -> bool:
+def is_excused(caller: Caller) -> bool:
     """Whether the guarantee allows this failure even in a short hiccup."""
-    return caller.what == IMPATIENT or (has_election and caller.has_unknown_outcome())
+    return caller.what == IMPATIENT
 
 
-def breaks_guarantee(caller: Caller, hiccup: str, seconds: float, has_election: bool) -> bool:
+def breaks_guarantee(caller: Caller, hiccup: str, seconds: float) -> bool:
     if caller.what == IDLE:
         return seconds <= 6
     longest_s = 0.5 if hiccup == "Packets are lost" else 1
-    return seconds <= longest_s and not is_excused(caller, has_election)
+    return seconds <= longest_s and not is_excused(caller)
 
 
 def sweep(cluster: Cluster, hiccups: list[str], lengths: list[float], times: int) -> bool:
@@ -107,10 +107,9 @@ def sweep(cluster: Cluster, hiccups: list[str], lengths: list[float], times: int
         for seconds in lengths:
             cells: dict[str, set[str]] = {protocol: set() for protocol in cluster.ports}
             for _ in range(times):
-                failed, has_election = strike(cluster, hiccup, seconds)
-                for caller in failed:
+                for caller in strike(cluster, hiccup, seconds):
                     cells[caller.protocol].add(caller.what + "?" * caller.has_unknown_outcome())
-                    holds &= not breaks_guarantee(caller, hiccup, seconds, has_election)
+                    holds &= not breaks_guarantee(caller, hiccup, seconds)
             rows.append([hiccup, f"{seconds:g}", *(", ".join(sorted(it)) for it in cells.values())])
     for row in rows:
         print("|", " | ".join(row), "|")
