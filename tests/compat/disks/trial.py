@@ -80,19 +80,21 @@ class Trial(Members):
         same("the exit code", codes - {None}, {CANNOT_GO_ON})
 
     def restart(self) -> bool:
-        """Restarts the struck members as a supervisor would. Returns whether all stay up."""
+        """Restarts the struck members as a supervisor would. Returns whether all serve."""
         for member in self.processes.keys() & self.struck:
             self.stop(member)
+        logged = {member: len(self.log(member)) for member in self.struck}
         self.launch(*self.struck)
 
-        def is_decided() -> bool:
-            return any(map(self.has_exited, self.struck)) or all(map(self.serves, self.all))
+        def has_failed() -> bool:
+            # A member that takes its disk for full waits instead of exiting.
+            return any("ringfenced: can't" in self.log(it)[at:] for it, at in logged.items())
 
-        until("the members serve or exit", is_decided)
-        return not any(map(self.has_exited, self.struck))
+        until("the members serve or fail", lambda: has_failed() or all(map(self.serves, self.all)))
+        return not has_failed()
 
     def expect_refusal(self, remedy: str) -> None:
-        member = next(filter(self.has_exited, self.struck))
+        member = until("a member exits", lambda: list(filter(self.has_exited, self.struck)))[0]
         same("the exit code", self.processes[member].poll(), CANNOT_START)
         if remedy not in (last := self.log(member).splitlines()[-1]):
             raise Failed(f"the refusal doesn't say `{remedy}`: {last}")

@@ -32,13 +32,14 @@ pub fn replace_pages(file: &File) -> io::Result<()> {
     let stored = &mut unaligned[padding..][..piece_bytes];
     drop_pages(file);
     for offset in (0..length).step_by(PIECE_BYTES) {
+        let end = length.min(offset + PIECE_BYTES as u64);
         for attempt in 1.. {
-            match differs(file, offset, stored, &mut cached) {
+            match differs(file, offset, stored, &mut cached[..(end - offset) as usize]) {
                 Ok(false) => break,
                 Ok(true) if attempt == ATTEMPTS => return Err(io::Error::new(ErrorKind::ResourceBusy, KEPT)),
                 Err(error) if attempt == ATTEMPTS => return Err(error),
                 Ok(true) => {}
-                Err(error) => lost_blocks::forget(file, offset..offset + piece_bytes as u64).map_err(|_| error)?,
+                Err(error) => lost_blocks::forget(file, offset..end).map_err(|_| error)?,
             }
             drop_pages(file);
         }
@@ -56,13 +57,13 @@ fn drop_pages(file: &File) {
 fn differs(file: &File, offset: u64, stored: &mut [u8], cached: &mut [u8]) -> io::Result<bool> {
     // This lets the disk work on both reads at once.
     let _ = fadvise(file, offset, NonZeroU64::new(cached.len() as u64), Advice::WillNeed);
-    let bytes = match read_directly(file, stored, offset) {
-        // This file system has no direct reads.
-        Err(error) if error.kind() == ErrorKind::InvalidInput => return Ok(false),
-        read => read?,
-    };
-    file.read_exact_at(&mut cached[..bytes], offset)?;
-    Ok(stored[..bytes] != cached[..bytes])
+    let directly = read_directly(file, stored, offset);
+    file.read_exact_at(cached, offset)?;
+    Ok(match directly {
+        Ok(bytes) => stored[..bytes] != *cached,
+        // A file system without direct reads says that the request is invalid.
+        Err(error) => error.kind() != ErrorKind::InvalidInput,
+    })
 }
 
 fn read_directly(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
