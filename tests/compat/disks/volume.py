@@ -7,6 +7,7 @@ import os
 import shutil
 import struct
 import subprocess
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -55,6 +56,14 @@ class Volume:
         """Returns all unused blocks to the pool, so that a full pool can't give them back."""
         output("sync", "--file-system", self.path)
         output("fstrim", self.path)
+
+        def has_settled() -> bool:
+            before = shutil.disk_usage(self.pool).used
+            time.sleep(0.2)
+            return before <= shutil.disk_usage(self.pool).used < SIZE_BYTES / 4
+
+        # XFS discards in the background.
+        until("the pool has its blocks back", has_settled)
 
     def fail(self) -> None:
         if self.failure == "outage":
