@@ -2,7 +2,7 @@
 //!
 //! - A term has one leader, and a server never forgets a vote.
 //! - Any quorum before a membership change overlaps any quorum after it.
-//! - Logs that agree on an entry agree on all earlier entries.
+//! - A log has no gap, and logs that agree on an entry agree on all earlier entries.
 //! - A committed entry never changes, is on a quorum of disks, and is in every later leader's log.
 //!
 //! The checker compares samples of the logs on disk, taken from all servers at the same moments.
@@ -108,6 +108,9 @@ fn matching(logs: &[Log], findings: &mut Findings) {
         let mut before: Option<(u64, u64)> = None;
         for (&index, &(term, hash)) in &log.entries {
             let follows = before.filter(|(last, _)| last + 1 == index).map(|(_, term)| term);
+            if before.is_some() && follows.is_none() {
+                findings.broken(log.at, format!("server {}: its disk lacks the entry before {index}", log.server));
+            }
             if follows.is_some_and(|before| before > term) {
                 findings.broken(log.at, format!("server {}: terms go back at entry {index}", log.server));
             }
@@ -332,6 +335,13 @@ mod tests {
         rejects(check, &history(&[], vec![log(1, 10, &[1, 1], 0), other]), "another entry 2");
         rejects(check, &history(&[], vec![log(1, 10, &[1, 1, 3], 0), log(2, 10, &[1, 2, 3], 0)]), "elsewhere");
         rejects(check, &history(&[], vec![log(1, 10, &[2, 1], 0)]), "terms go back");
+    }
+
+    #[test]
+    fn a_gap_in_a_log_is_rejected() {
+        let mut holed = log(1, 10, &[1, 1, 1], 0);
+        holed.entries.remove(&2);
+        rejects(check, &history(&[], vec![holed]), "lacks the entry before 3");
     }
 
     #[test]

@@ -11,17 +11,17 @@ use crate::{
     },
 };
 
-/// Returns the durable records by index, and the durable commit index (0 if there is none).
+/// Returns the durable records that aren't purged, by index, and the durable commit index (0 if
+/// there is none).
 pub fn durable(disk: &MemoryDisk) -> (Vec<(u64, Bytes)>, u64) {
-    let (records, committed) = disk.durable(Mark::Committed);
-    let committed = committed.and_then(|value| open_mark::<pb::LogId>(Mark::Committed, &value).ok());
-    (records, committed.map_or(0, |id| id.index))
+    let index = |mark| open_mark::<pb::LogId>(mark, &disk.durable_mark(mark)?).ok().map(|id| id.index);
+    let first = index(Mark::Purged).map_or(0, |purged| purged + 1);
+    (disk.durable_records(first), index(Mark::Committed).unwrap_or(0))
 }
 
 /// Returns the term and the candidate of the durable vote, if there is one.
 pub fn durable_vote(disk: &MemoryDisk) -> Option<(u64, u64)> {
-    let (_, vote) = disk.durable(Mark::Vote);
-    let vote = vote.and_then(|value| open_mark::<pb::Vote>(Mark::Vote, &value).ok())?;
+    let vote = open_mark::<pb::Vote>(Mark::Vote, &disk.durable_mark(Mark::Vote)?).ok()?;
     Some((vote.term, vote.node))
 }
 

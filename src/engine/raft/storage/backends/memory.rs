@@ -227,12 +227,15 @@ impl MemoryDisk {
         self.inner.lock().room.unwrap_or(u64::MAX)
     }
 
-    /// Returns the durable records, and the durable value of `mark`.
+    /// Returns the durable records from the index `first` on.
     #[cfg(madsim)]
-    pub(crate) fn durable(&self, mark: Mark) -> (Vec<(u64, Bytes)>, Option<Bytes>) {
-        let inner = self.inner.lock();
-        let records = inner.synced.records.iter().map(|(index, record)| (*index, record.clone()));
-        (records.collect(), inner.synced.marks.get(&mark).cloned())
+    pub(crate) fn durable_records(&self, first: u64) -> Vec<(u64, Bytes)> {
+        self.inner.lock().synced.records.range(first..).map(|(index, record)| (*index, record.clone())).collect()
+    }
+
+    #[cfg(madsim)]
+    pub(crate) fn durable_mark(&self, mark: Mark) -> Option<Bytes> {
+        self.inner.lock().synced.marks.get(&mark).cloned()
     }
 
     /// Opens a handle on the log and the files. The handle stops working at the next crash.
