@@ -240,10 +240,14 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     // Trigger the first election by hand.
     let mut turns = nodes.iter().cycle();
     let wait = async {
-        while !nodes.iter().any(|running| running.node.leadership().is_me) {
+        // A node that doesn't follow yet may hold a higher vote, and depose the winner.
+        let all_follow = |leader: &Running| nodes.iter().all(|it| it.node.leadership().leader == Some(leader.id()));
+        let mut pause = Duration::from_millis(100);
+        while !nodes.iter().any(all_follow) {
             // Try each node in turn, because one whose log is behind can't win.
             turns.next().unwrap().node.stand().await;
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            tokio::time::sleep(pause).await;
+            pause += Duration::from_millis(100);
         }
     };
     tokio::time::timeout(Duration::from_secs(120), wait).await.expect("a node wins");
