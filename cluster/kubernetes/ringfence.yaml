@@ -34,6 +34,7 @@ metadata:
   name: ringfence
   labels: {app: ringfence}
   annotations:
+    ringfence/chart: "ringfence"
     ringfence/cluster: "kubernetes"
     ringfence/restore: "false"
 spec:

@@ -1,5 +1,9 @@
 # docs/kubernetes.md explains how to install, resize and restore.
 
+# All objects' names begin with this NAME, by default the release's. It can't change after the
+# install. Set it if the chart is a dependency, whose parent may also use `enabled` as its condition.
+fullnameOverride: ""
+
 # The cluster's name. It can change only with a restore.
 cluster: kubernetes
 # 3 members survive one failure, and 5 survive two.
@@ -29,10 +33,10 @@ ports:
 
 # Names of Secrets with tls.crt, tls.key and ca.crt. Members notice renewed certificates.
 tls:
-  # For the client ports. It must name RELEASE, and for each pod RELEASE-N.RELEASE-members and
-  # RELEASE-N.RELEASE-members.NAMESPACE.svc.
+  # For the client ports. It must name NAME, and for each pod NAME-N.NAME-members and
+  # NAME-N.NAME-members.NAMESPACE.svc.
   clientSecret: ""
-  # For the peer port. It must name RELEASE-N.RELEASE-members, for server and client authentication.
+  # For the peer port. It must name NAME-N.NAME-members, for server and client authentication.
   peerSecret: ""
   # Requires client certificates from the ca.crt of clientSecret.
   requireClientCertificates: false
@@ -54,7 +58,7 @@ backup:
   keep: 24
 
 monitoring:
-  # These two need the Prometheus operator. The job's name is the release's.
+  # These two need the Prometheus operator. The job's name is NAME.
   podMonitor: false
   alerts: false
   # Labels by which your Prometheus selects them.

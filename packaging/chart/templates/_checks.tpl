@@ -1,14 +1,15 @@
 {{/* Refuses values that contradict each other. */}}
 {{- define "ringfence.checkValues" -}}
 {{- /* It names Services, and YAML would read a name such as `no` as a boolean. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "ringfence.name" . }}
+{{- $source := empty .Values.fullnameOverride | ternary "The release's name" "fullnameOverride" }}
 {{- if or (not (regexMatch "^[a-z][a-z0-9-]*$" $name)) (has $name (list "y" "n" "yes" "no" "on" "off" "true" "false" "null")) }}
-{{- fail (printf "The release can't be called %s. Begin with a letter, use no dots, and avoid YAML's words, such as no and null." $name) }}
+{{- fail (printf "%s can't be %s. Begin with a letter, use no dots, and avoid YAML's words, such as no and null." $source $name) }}
 {{- end }}
-{{- /* Kubernetes allows 52 characters for a StatefulSet, and for the CronJob RELEASE-backup. */}}
+{{- /* Kubernetes allows 52 characters for a StatefulSet, and for the CronJob NAME-backup. */}}
 {{- $length_max := empty .Values.backup.claim | ternary 52 45 }}
 {{- if gt (len $name) $length_max }}
-{{- fail (printf "The release's name is too long for Kubernetes. Use at most %d characters." $length_max) }}
+{{- fail (printf "%s is too long for Kubernetes. Use at most %d characters." $source $length_max) }}
 {{- end }}
 {{- $tls := .Values.tls }}
 {{- $taken := list 7601 7611 7621 }}
@@ -50,9 +51,24 @@
 {{- end }}
 {{- end }}
 
+{{/* With other names, Helm would delete the cluster, and found an empty one on new volumes. */}}
+{{- define "ringfence.checkName" -}}
+{{- $name := include "ringfence.name" . }}
+{{- if and .Release.IsUpgrade (not (lookup "v1" "Service" .Release.Namespace $name)) (ne (int .Values.forceRevision) .Release.Revision) }}
+{{- range (lookup "v1" "Service" .Release.Namespace "").items }}
+{{- $notes := .metadata.annotations | default dict }}
+{{- /* A parent chart may have several installations, each under its alias. */}}
+{{- $is_ours := and (eq (get $notes "meta.helm.sh/release-name") $.Release.Name) (eq (get $notes "ringfence/chart" | default $.Chart.Name) $.Chart.Name) }}
+{{- if and $is_ours (hasKey $notes "ringfence/cluster") }}
+{{- fail (printf "The installed objects are called %s, and the name %s would replace them with an empty cluster. Set fullnameOverride=%s. If you want an empty cluster, set forceRevision=%d." .metadata.name $name .metadata.name $.Release.Revision) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Refuses upgrades that would harm the installed cluster. `helm template` sees none. */}}
 {{- define "ringfence.checkUpgrade" -}}
-{{- $name := .Release.Name }}
+{{- $name := include "ringfence.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $old := dig "metadata" "annotations" (dict) (lookup "v1" "Service" .Release.Namespace $name) }}
 {{- with get $old "ringfence/cluster" }}

@@ -1,3 +1,8 @@
+{{/* The beginning of every object's name. */}}
+{{- define "ringfence.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
 {{- define "ringfence.image" -}}
 image: {{ .Values.image | default (print "localhost/ringfence:" .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.imagePullPolicy }}
@@ -74,8 +79,9 @@ the peer addresses, and a member doesn't start unless its certificate names its 
 */}}
 {{- define "ringfence.members" -}}
 {{- $members := list }}
+{{- $name := include "ringfence.name" . }}
 {{- range $pod := until (int .Values.members) }}
-{{- $host := printf "%s-%d.%s-members" $.Release.Name $pod $.Release.Name }}
+{{- $host := printf "%s-%d.%s-members" $name $pod $name }}
 {{- $members = append $members (printf "%d=%s.$(NAMESPACE).svc:7601/%s:7611" (add1 $pod) $host $host) }}
 {{- end }}
 {{- join "," $members }}
@@ -107,7 +113,7 @@ containers:
         {{- .script | trim | nindent 8 }}
     env:
       - {name: HOME, value: /tmp}
-      - {name: RINGFENCE_ENDPOINTS, value: "{{ .root.Release.Name }}:7601"}
+      - {name: RINGFENCE_ENDPOINTS, value: {{ include "ringfence.name" .root | printf "%s:7601" | quote }}}
       {{- if $secrets.admin }}
       - {name: ADMIN, value: {{ quote $values.roles.admin }}}
       {{- end }}

@@ -51,7 +51,7 @@ it would print large ones as 1e+08, and it has already lost digits of 1.10 and o
 {{- $all := deepCopy .Values.topologySpreadConstraints }}
 {{- range $one := $all }}
 {{- if not (hasKey $one "labelSelector") }}
-{{- $_ := set $one "labelSelector" (dict "matchLabels" (dict "app" $.Release.Name)) }}
+{{- $_ := set $one "labelSelector" (dict "matchLabels" (dict "app" (include "ringfence.name" $))) }}
 {{- end }}
 {{- with $one.labelSelector.matchLabels }}
 {{- $_ := set $one.labelSelector "matchLabels" (include "ringfence.strings" (list "matchLabels" .) | fromJson) }}

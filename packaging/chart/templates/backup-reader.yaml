@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ $.Release.Name }}-backups
+  name: {{ include "ringfence.name" $ }}-backups
 spec:
   terminationGracePeriodSeconds: 1
   {{- include "ringfence.job" (dict "root" $ "claim" . "script" "exec sleep infinity") | nindent 2 }}

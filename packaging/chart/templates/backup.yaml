@@ -14,7 +14,7 @@ ls -r "$directory"/*.backup | tail -n +{{ add1 .Values.backup.keep }} | while re
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $.Release.Name }}-backup
+  name: {{ include "ringfence.name" $ }}-backup
 spec:
   schedule: {{ quote $.Values.backup.schedule }}
   suspend: {{ $.Values.restore }}

@@ -1,4 +1,4 @@
-{{- $name := .Release.Name }}
+{{- $name := include "ringfence.name" . }}
 {{- if .Values.monitoring.podMonitor }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -1,4 +1,4 @@
-{{- $name := .Release.Name -}}
+{{- $name := include "ringfence.name" . -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

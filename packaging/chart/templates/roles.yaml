@@ -6,7 +6,7 @@ ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-roles
+  name: {{ include "ringfence.name" . }}-roles
   annotations:
     # It changes nothing once roles are on.
     helm.sh/hook: post-install,post-upgrade

@@ -1,10 +1,11 @@
-{{- $name := .Release.Name -}}
+{{- $name := include "ringfence.name" . -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
   labels: {app: {{ $name }}}
   annotations:
+    ringfence/chart: {{ quote .Chart.Name }}
     ringfence/cluster: {{ quote .Values.cluster }}
     ringfence/restore: {{ quote .Values.restore }}
 spec:

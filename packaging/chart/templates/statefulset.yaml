@@ -1,6 +1,7 @@
 {{- include "ringfence.checkValues" . }}
+{{- include "ringfence.checkName" . }}
 {{- include "ringfence.checkUpgrade" . }}
-{{- $name := .Release.Name }}
+{{- $name := include "ringfence.name" . }}
 {{- $ports := include "ringfence.ports" . | fromJson }}
 {{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
 {{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}

@@ -30,6 +30,7 @@ class Values(Case):
         for values, words in {
             "members=4": "members",
             "replicas=5": "replicas",
+            "fullnameOverride=no": "fullnameOverride can't be no",
             "settings.found_without=3": "could found a second cluster",
             "settings.FOUND_WITHOUT=3": "isn't a key",
             "settings.histroy_bytes=5": "settings.histroy_bytes isn't a key",
@@ -89,6 +90,20 @@ class Values(Case):
         self.assertEqual(ids(openshift), set())
         self.assertEqual(ids("--set=userId=assigned"), set())
         self.assertEqual(ids(openshift, "--set-json=userId=1000680000"), {"1000680000"})
+
+    def test_a_parent_chart_can_switch_it_and_name_its_objects(self) -> None:
+        parent = self.directory / "shop"
+        run("helm", "create", parent)
+        run("tar", "-xf", package("*-chart.tgz"), "-C", parent / "charts")
+        values = "--set=ringfence.enabled=true,ringfence.fullnameOverride=locks"
+        rendered = run("helm", "template", "shop", parent, values)
+        objects = re.findall(r"(?m)^kind: (.*)\nmetadata:\n  name: (.*)", rendered)
+        self.assertCountEqual(objects, set(objects))
+        self.assertIn(("StatefulSet", "locks"), objects)
+
+        everything = ("--values", EVERYTHING, "--set=fullnameOverride=locks")
+        for values in ("--set=restore=true", "--set=shrink=true"):
+            self.assertNotIn("shop", run(*template("shop"), *everything, values))
 
     def test_the_chart_knows_exactly_the_servers_keys(self) -> None:
         run("tar", "-xf", package("*-linux-*.tar.gz"), "-C", self.directory, "--wildcards", "*/bin")
