@@ -81,6 +81,9 @@ storage:
 resources:
   requests: {cpu: 250m, memory: 2Gi}
   limits: {memory: 2Gi}
+# For the chart's jobs. By default they request 50m and 64Mi, and may use 512Mi. They have the
+# members' limits on CPU and ephemeral storage, if any.
+jobResources: {}
 
 # Members on one node are lost together. Turn this off only to try things.
 oneMemberPerNode: true

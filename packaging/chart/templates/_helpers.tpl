@@ -98,6 +98,16 @@ the peer addresses, and a member doesn't start unless its certificate names its 
 {{- end }}
 {{- end }}
 
+{{/* A quota refuses a pod that leaves out a resource, so a job names all that the members name. */}}
+{{- define "ringfence.jobResources" -}}
+{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "512Mi") }}
+{{- range $kind, $amounts := $resources }}
+{{- $members := get ($.Values.resources | default dict) $kind | default dict }}
+{{- $_ := merge $amounts (pick $members "cpu" "ephemeral-storage") }}
+{{- end }}
+{{- mergeOverwrite $resources (.Values.jobResources | default dict) | toJson }}
+{{- end }}
+
 {{/* The pod of a job that runs `ringfence`. Takes `root`, `script`, and optionally `claim`. */}}
 {{- define "ringfence.job" -}}
 {{- $values := .root.Values }}
@@ -118,8 +128,7 @@ containers:
       - {name: ADMIN, value: {{ quote $values.roles.admin }}}
       {{- end }}
       {{- with include "ringfence.clientTls" .root }}{{ trim . | nindent 6 }}{{ end }}
-    resources:
-      requests: {cpu: 50m, memory: 64Mi}
+    resources: {{ include "ringfence.jobResources" .root }}
     volumeMounts:
       - {name: tmp, mountPath: /tmp}
       {{- range $name, $secret := $secrets }}

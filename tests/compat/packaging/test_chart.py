@@ -91,6 +91,15 @@ class Values(Case):
         self.assertEqual(ids("--set=userId=assigned"), set())
         self.assertEqual(ids(openshift, "--set-json=userId=1000680000"), {"1000680000"})
 
+    def test_the_jobs_meet_a_quota_that_the_members_meet(self) -> None:
+        def limits(values: str) -> list[object]:
+            rendered = run(*template(), "--values", EVERYTHING, "--set", values)
+            return [json.loads(one)["limits"] for one in re.findall(r"resources: ({.*)", rendered)]
+
+        self.assertEqual(limits("restore=true"), [{"memory": "512Mi"}] * 2)
+        self.assertEqual(limits("resources.limits.cpu=2"), [{"cpu": 2, "memory": "512Mi"}] * 2)
+        self.assertEqual(limits("jobResources.limits.memory=1Gi"), [{"memory": "1Gi"}] * 2)
+
     def test_a_parent_chart_can_switch_it_and_name_its_objects(self) -> None:
         parent = self.directory / "shop"
         run("helm", "create", parent)
