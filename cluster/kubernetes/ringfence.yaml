@@ -80,6 +80,9 @@ spec:
   replicas: 3
   # The first pod can't become ready alone.
   podManagementPolicy: Parallel
+  # A new pod has a new address, and name caches keep the former one for up to 30 s. A roll stops
+  # the next member only when all can reach this one again.
+  minReadySeconds: 35
   selector:
     matchLabels: {app: ringfence}
   template:

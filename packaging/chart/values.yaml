@@ -14,6 +14,9 @@ shrink: false
 restore: false
 # Lets the upgrade to this Helm revision go ahead although members aren't ready. The refusal names it.
 forceRevision: 0
+# A roll waits this long after each pod is ready. Keep it above the time for which your DNS caches
+# a pod's address, which is 30 s on most clusters.
+minReadySeconds: 35
 # Stores the chart's addresses in each member's data before it starts. See "Upgrading".
 readdress: false
 

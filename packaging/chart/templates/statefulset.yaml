@@ -14,6 +14,9 @@ spec:
   replicas: {{ .Values.members }}
   # The first pod can't become ready alone.
   podManagementPolicy: Parallel
+  # A new pod has a new address, and name caches keep the former one for up to 30 s. A roll stops
+  # the next member only when all can reach this one again.
+  minReadySeconds: {{ kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:

@@ -100,6 +100,12 @@ class Values(Case):
         self.assertEqual(limits("resources.limits.cpu=2"), [{"cpu": 2, "memory": "512Mi"}] * 2)
         self.assertEqual(limits("jobResources.limits.memory=1Gi"), [{"memory": "1Gi"}] * 2)
 
+    def test_a_roll_waits_until_name_caches_have_expired(self) -> None:
+        # With --reuse-values, an older release's values lack the key.
+        for value, seconds in (("null", 35), ("0", 0), ("65", 65)):
+            rendered = run(*template(), f"--set=minReadySeconds={value}")
+            self.assertIn(f"minReadySeconds: {seconds}\n", rendered)
+
     def test_a_parent_chart_can_switch_it_and_name_its_objects(self) -> None:
         parent = self.directory / "shop"
         run("helm", "create", parent)
