@@ -12,7 +12,8 @@ render_manifest() {
 # Set both `image` lines first. docs/kubernetes.md explains the services, resizing and restoring.
 # `scripts/release manifest` generates this file from packaging/chart.
 HEAD
-    helm template ringfence "$chart" --set image=ringfence | sed '/^# Source:/d; /^$/d'
+    helm template ringfence "$chart" --namespace NAMESPACE --set image=ringfence |
+        sed '/^# Source:/d; /^$/d'
 }
 
 step_manifest() {

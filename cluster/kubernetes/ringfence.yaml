@@ -35,7 +35,7 @@ metadata:
   labels: {app: ringfence}
   annotations:
     ringfence/chart: "ringfence"
-    ringfence/cluster: "kubernetes"
+    ringfence/cluster: "ringfence.NAMESPACE"
     ringfence/restore: "false"
 spec:
   ipFamilyPolicy: PreferDualStack
@@ -119,6 +119,41 @@ spec:
           command: ["/bin/sh", "-c"]
           args:
             - |
+              [ "$RINGFENCE_CLUSTER" = "ringfence.$NAMESPACE" ] && has_default_name=yes || has_default_name=
+              # A name may have 64 characters.
+              if [ ${#RINGFENCE_CLUSTER} -gt 64 ]; then
+                RINGFENCE_CLUSTER=$(printf %.47s-%.16s "$RINGFENCE_CLUSTER" "$(echo "$RINGFENCE_CLUSTER" | sha256sum)")
+              fi
+              # Up to version 0.6.0, the default name was `kubernetes`. Such a cluster keeps it. A pod's name can
+              # lead to another installation, so an empty member asks the Service.
+              data=$RINGFENCE_DATA_DIR
+              kept=${data%/*}/cluster-name
+              keep() { echo "$1" >"$kept.new" && sync "$kept.new" && mv "$kept.new" "$kept"; }
+              ask() {
+                ringfence --endpoints ringfence:7601 --timeout 2s --json cluster status 2>/dev/null
+              }
+              await_name() {
+                while sleep 3; do
+                  case $(ask) in
+                  *'"cluster_id":"e79cc51010ceb2dd"'*) echo "the cluster is called kubernetes, so this member restarts" && kill "$server" && return ;;
+                  *cluster_id*) keep "$RINGFENCE_CLUSTER" && return ;;
+                  esac
+                done
+              }
+              if [ "$has_default_name" ] && [ ! -s "$kept" ]; then
+                found='"verdict":"empty"'
+                [ ! -e "$data/log" ] || found=$(ringfenced check --json "$data")
+                case $found in
+                *'"cluster_id":"e79cc51010ceb2dd"'*) keep kubernetes ;;
+                *'"verdict":"empty"'*)
+                  case $(ask) in
+                  *'"cluster_id":"e79cc51010ceb2dd"'*) { [ ! -e "$data" ] || mv "$data" "$data.empty.$(date +%s)"; } && keep kubernetes ;;
+                  *) read -r server _ </proc/self/stat; await_name & ;;
+                  esac ;;
+                *cluster_id*) keep "$RINGFENCE_CLUSTER" ;;
+                esac
+              fi
+              [ ! "$has_default_name" ] || [ ! -s "$kept" ] || read -r RINGFENCE_CLUSTER <"$kept"
               # Pods count from 0, and members from 1.
               export RINGFENCE_NODE_ID=$((${HOSTNAME##*-} + 1))
               export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.ringfence-members.$NAMESPACE.svc:7601
@@ -145,9 +180,9 @@ spec:
             preStop: {exec: {command: [sleep, "5"]}}
           env: &settings
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: RINGFENCE_CLUSTER, value: "ringfence.$(NAMESPACE)"}
             # With "true", the first pod waits for a backup while its data directory is empty.
             - {name: RESTORE, value: "false"}
-            - {name: RINGFENCE_CLUSTER, value: "kubernetes"}
             - {name: RINGFENCE_MEMBERS, value: "1=ringfence-0.ringfence-members.$(NAMESPACE).svc:7601/ringfence-0.ringfence-members:7611,2=ringfence-1.ringfence-members.$(NAMESPACE).svc:7601/ringfence-1.ringfence-members:7611,3=ringfence-2.ringfence-members.$(NAMESPACE).svc:7601/ringfence-2.ringfence-members:7611"}
             - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
             - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
@@ -191,6 +226,11 @@ spec:
           args:
             - |
               [ "$RESTORE" = true ] && [ "${HOSTNAME##*-}" = 0 ] || exit 0
+              [ "$RINGFENCE_CLUSTER" = "ringfence.$NAMESPACE" ] && has_default_name=yes || has_default_name=
+              # A name may have 64 characters.
+              if [ ${#RINGFENCE_CLUSTER} -gt 64 ]; then
+                RINGFENCE_CLUSTER=$(printf %.47s-%.16s "$RINGFENCE_CLUSTER" "$(echo "$RINGFENCE_CLUSTER" | sha256sum)")
+              fi
               data=$RINGFENCE_DATA_DIR
               backup=${data%/*}/restore.backup
               host=$HOSTNAME.ringfence-members

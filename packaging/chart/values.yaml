@@ -4,8 +4,9 @@
 # install. Set it if the chart is a dependency, whose parent may also use `enabled` as its condition.
 fullnameOverride: ""
 
-# The cluster's name. It can change only with a restore.
-cluster: kubernetes
+# The cluster's name, which no other installation may have. By default an installed cluster keeps
+# its name, and a new one is called NAME.NAMESPACE. It can change only with a restore.
+cluster: ""
 # 3 members survive one failure, and 5 survive two.
 members: 3
 # Confirms that `ringfence cluster remove` has removed members 4 and 5, so that their pods may go.

@@ -71,13 +71,13 @@
 {{- $name := include "ringfence.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $old := dig "metadata" "annotations" (dict) (lookup "v1" "Service" .Release.Namespace $name) }}
-{{- with get $old "ringfence/cluster" }}
-{{- if eq . $.Values.cluster }}
+{{- with include "ringfence.installedCluster" . }}
+{{- if eq . (include "ringfence.cluster" $) }}
 {{- if and $.Values.restore (ne (get $old "ringfence/restore") "true") }}
 {{- fail (printf "A restore makes a new cluster. Set cluster to another name than %s." .) }}
 {{- end }}
 {{- else if not $.Values.restore }}
-{{- fail (printf "The installed cluster is called %s, and only a restore renames it. Set cluster=%s." . .) }}
+{{- fail (printf "The installed cluster is called %s, and only a restore renames it. Leave the value cluster empty." .) }}
 {{- else if $set }}
 {{- fail (printf "The old cluster must stop before a restore. Delete the StatefulSet %s and its volumes first." $name) }}
 {{- end }}

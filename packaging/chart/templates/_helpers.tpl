@@ -122,6 +122,7 @@ containers:
       - |
         {{- .script | trim | nindent 8 }}
     env:
+      {{- include "ringfence.clusterVariables" .root | nindent 6 }}
       - {name: HOME, value: /tmp}
       - {name: RINGFENCE_ENDPOINTS, value: {{ include "ringfence.name" .root | printf "%s:7601" | quote }}}
       {{- if $secrets.admin }}

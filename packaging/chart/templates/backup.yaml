@@ -3,8 +3,16 @@ umask 027
 {{- if .Values.roles.adminSecret }}
 ringfence login "$ADMIN" --password-file /etc/ringfence/admin/password
 {{- end }}
+{{ include "ringfence.clusterScript" . }}
+if [ "$has_default_name" ]; then
+  case $(ringfence --json cluster status) in
+  {{ include "ringfence.formerId" . }}) RINGFENCE_CLUSTER=kubernetes ;;
+  *cluster_id*) ;;
+  *) exit 1 ;;
+  esac
+fi
 # A restored cluster has another name, so it never deletes the old cluster's backups.
-directory=/backups/{{ .Values.cluster }}
+directory=/backups/$RINGFENCE_CLUSTER
 mkdir -p "$directory"
 rm -f "$directory"/*.partial
 ringfence backup "$directory/$(date -u +%Y%m%dT%H%M%SZ).backup"

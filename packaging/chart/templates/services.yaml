@@ -6,7 +6,7 @@ metadata:
   labels: {app: {{ $name }}}
   annotations:
     ringfence/chart: {{ quote .Chart.Name }}
-    ringfence/cluster: {{ quote .Values.cluster }}
+    ringfence/cluster: {{ include "ringfence.cluster" . | quote }}
     ringfence/restore: {{ quote .Values.restore }}
 spec:
   ipFamilyPolicy: PreferDualStack

@@ -47,6 +47,8 @@ spec:
           command: ["/bin/sh", "-c"]
           args:
             - |
+              {{- include "ringfence.clusterScript" . | nindent 14 }}
+              {{- include "ringfence.keepFormerName" . | nindent 14 }}
               # Pods count from 0, and members from 1.
               export RINGFENCE_NODE_ID=$((${HOSTNAME##*-} + 1))
               export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.{{ $name }}-members.$NAMESPACE.svc:7601
@@ -75,10 +77,9 @@ spec:
             # Meanwhile all nodes learn that no new connections go here.
             preStop: {exec: {command: [sleep, "5"]}}
           env: &settings
-            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- include "ringfence.clusterVariables" . | nindent 12 }}
             # With "true", the first pod waits for a backup while its data directory is empty.
             - {name: RESTORE, value: {{ quote .Values.restore }}}
-            - {name: RINGFENCE_CLUSTER, value: {{ quote .Values.cluster }}}
             - {name: RINGFENCE_MEMBERS, value: {{ include "ringfence.members" . | quote }}}
             - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
             - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
@@ -139,6 +140,7 @@ spec:
           args:
             - |
               [ "$RESTORE" = true ] && [ "${HOSTNAME##*-}" = 0 ] || exit 0
+              {{- include "ringfence.clusterScript" . | nindent 14 }}
               data=$RINGFENCE_DATA_DIR
               backup=${data%/*}/restore.backup
               host=$HOSTNAME.{{ $name }}-members

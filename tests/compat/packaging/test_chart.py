@@ -106,6 +106,15 @@ class Values(Case):
             rendered = run(*template(), f"--set=minReadySeconds={value}")
             self.assertIn(f"minReadySeconds: {seconds}\n", rendered)
 
+    def test_each_installation_has_its_own_cluster_name(self) -> None:
+        def names(release: str, *options: str) -> set[str]:
+            rendered = run(*template(release), "--values", EVERYTHING, *options)
+            return set(re.findall(r'RINGFENCE_CLUSTER, value: "(.*)"', rendered))
+
+        self.assertEqual(names("prod"), {"prod.$(NAMESPACE)"})
+        self.assertEqual(names("shop", "--set=fullnameOverride=locks"), {"locks.$(NAMESPACE)"})
+        self.assertEqual(names("prod", "--set=cluster=kubernetes"), {"kubernetes"})
+
     def test_a_parent_chart_can_switch_it_and_name_its_objects(self) -> None:
         parent = self.directory / "shop"
         run("helm", "create", parent)
@@ -265,7 +274,7 @@ class Recipes(Case):
         self.api.kubectl("delete", "pod", "ringfence-backups")
 
     def back_up(self) -> Path:
-        directory = self.node.claim("ringfence-backups/kubernetes")
+        directory = self.node.claim("ringfence-backups/ringfence.prod")
         for year in (2001, 2002):
             (directory / f"{year}0101T000000Z.backup").touch()
         self.node.run_job(self.api.get("cronjob", "ringfence-backup")["spec"]["jobTemplate"])
@@ -313,7 +322,7 @@ class Recipes(Case):
         self.assertFalse(succeeds(*self.node.shells[1], "ringfence-healthy"))
 
         reader, _ = self.node.admit("reader", self.api.get("pod", "ringfence-backups")["spec"], "")
-        path = f"/backups/kubernetes/{backup.name}"
+        path = f"/backups/ringfence.prod/{backup.name}"
         copy = self.directory / "copy"
         upload = "cd /var/lib/ringfence && cat >upload && mv upload restore.backup"
         # The first upload is cut short.
