@@ -87,12 +87,13 @@
 {{- fail (printf "The cluster has %d pods, and members is %d. To shrink it, remove the last members with `ringfence cluster remove`, then set shrink=true." (int $set.spec.replicas) (int .Values.members)) }}
 {{- end }}
 {{- end }}
-{{- /* A roll stops the last pod whatever the others' state. Pods that a shrink removes don't count. */}}
-{{- if and $set (dig "status" "replicas" 0 $set) (ne (int .Values.forceRevision) .Release.Revision) }}
-{{- $needed := min $set.spec.replicas .Values.members }}
-{{- $ready := dig "status" "readyReplicas" 0 $set }}
-{{- if lt (int $ready) (int $needed) }}
-{{- fail (printf "Only %d of %d members are ready, so restarting another could cost the majority. Bring them back first. If this upgrade is the repair, set forceRevision=%d." (int $ready) (int $needed) .Release.Revision) }}
+{{- /* A roll stops the last pod whatever the others' state. */}}
+{{- $pods := include "ringfence.pods" . | fromJson }}
+{{- if and $pods (lt $pods.ready $pods.replicas) (ne (int .Values.forceRevision) .Release.Revision) }}
+{{- $count := printf "Only %d of %d members are ready" (int $pods.ready) (int $pods.replicas) }}
+{{- if include "ringfence.lacksMajority" . }}
+{{- fail (printf "%s, so a roll would never get past its first pod. If this upgrade is the repair, set forceRevision=%d. Then replace all pods at once, which keeps their data: %s" $count .Release.Revision (include "ringfence.deletePods" .)) }}
 {{- end }}
+{{- fail (printf "%s, so restarting another could cost the majority. Bring them back first. If this upgrade is the repair, set forceRevision=%d." $count .Release.Revision) }}
 {{- end }}
 {{- end }}

@@ -6,11 +6,16 @@ ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence
 apiVersion: batch/v1
 kind: Job
 metadata:
+  {{- if include "ringfence.lacksMajority" . }}
+  # Helm would wait for a hook, and no member serves until the operator has replaced the pods.
+  name: {{ include "ringfence.name" . }}-roles-{{ .Release.Revision }}
+  {{- else }}
   name: {{ include "ringfence.name" . }}-roles
   annotations:
     # It changes nothing once roles are on.
     helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- end }}
 spec:
   template:
     spec:

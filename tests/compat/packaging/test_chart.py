@@ -227,6 +227,8 @@ class Recipes(Case):
         self.api.kubectl("patch", "statefulset/ringfence", "--subresource=status", "-p", status)
 
     def refuse_a_risky_roll(self) -> None:
+        self.report_pods(3, ready=0)
+        self.assertIn("delete pods -l app=ringfence", self.refused("shrink=false"))
         self.report_pods(3, ready=2)
         (force,) = re.findall(r"Only 2 of 3 .* (forceRevision=\d+)", self.refused("shrink=false"))
         self.upgrade(force)
