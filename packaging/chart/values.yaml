@@ -10,6 +10,7 @@ cluster: ""
 # 3 members survive one failure, and 5 survive two.
 members: 3
 # Confirms that `ringfence cluster remove` has removed members 4 and 5, so that their pods may go.
+# A job checks that before the upgrade.
 shrink: false
 # Makes the first pod wait for a backup while its volume is empty. The others wait for that pod.
 restore: false

@@ -9,6 +9,15 @@ the `majority`. Prints {} if it has no pods, or under `helm template`.
 {{- if dig "status" "replicas" 0 $set }}
 {{- $ready := dig "status" "readyReplicas" 0 $set }}
 {{- $replicas := min $set.spec.replicas $.Values.members }}
+{{- /* The status also counts pods that are about to stop, and those that a shrink removes. */}}
+{{- range $ordinal := until (max $set.spec.replicas $set.status.replicas | int) }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $ordinal) }}
+{{- if or (ge $ordinal $replicas) (dig "metadata" "deletionTimestamp" "" $pod) }}
+{{- range dig "status" "conditions" (list) $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") }}{{ $ready = sub $ready 1 | max 0 }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $pods = dict "replicas" $replicas "ready" $ready "majority" (div $replicas 2 | add1) }}
 {{- end }}
 {{- toJson $pods }}

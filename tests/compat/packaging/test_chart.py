@@ -115,6 +115,12 @@ class Values(Case):
         self.assertEqual(names("shop", "--set=fullnameOverride=locks"), {"locks.$(NAMESPACE)"})
         self.assertEqual(names("prod", "--set=cluster=kubernetes"), {"kubernetes"})
 
+    def test_a_job_checks_a_shrink_also_without_lookups(self) -> None:
+        hook = "helm.sh/hook: pre-upgrade"
+        self.assertIn(hook, run(*template(), "--set=shrink=true"))
+        for values in ("shrink=false", "shrink=true,members=5", "shrink=true,restore=true"):
+            self.assertNotIn(hook, run(*template(), "--set", values))
+
     def test_a_parent_chart_can_switch_it_and_name_its_objects(self) -> None:
         parent = self.directory / "shop"
         run("helm", "create", parent)
