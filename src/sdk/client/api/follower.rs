@@ -6,7 +6,12 @@
 //! position while nothing changes, so that a resumed watch doesn't ask for compacted history. An
 //! interrupted snapshot can't be resumed, and starts over.
 
-use std::{convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    mem,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -163,8 +168,12 @@ impl Follower {
                 sleep(self.backoff.pause()).await;
                 continue;
             };
+            let begun = Instant::now();
             let end = match self.follow_at(&address, turn).await {
-                StreamEnd::Failed(error) => self.dispatcher.verified(&address, Verdict::Final(error)).await.into(),
+                StreamEnd::Failed(error) => {
+                    let verdict = self.dispatcher.with_renewed_token(Verdict::Final(error), begun);
+                    self.dispatcher.verified(&address, verdict).await.into()
+                }
                 end => end,
             };
             match end {

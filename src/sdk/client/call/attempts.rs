@@ -182,6 +182,8 @@ struct Attempts<'a> {
     begun: Instant,
     backoff: Backoff,
     made: u32,
+    /// When the newest attempt began.
+    attempted: std::time::Instant,
     /// The members that were already tried in this round. A round tries each member once.
     tried: Vec<Address>,
     /// The pause that is due before the next attempt.
@@ -203,6 +205,7 @@ impl<'a> Attempts<'a> {
             begun: Instant::now(),
             backoff: Backoff::new(&dispatcher.retry),
             made: 0,
+            attempted: std::time::Instant::now(),
             tried: Vec::new(),
             pause: None,
             unknown: false,
@@ -245,12 +248,13 @@ impl<'a> Attempts<'a> {
         let next = next?;
         self.tried.push(next.clone());
         self.made += 1;
+        self.attempted = std::time::Instant::now();
         Some(next)
     }
 
     /// Records a failed attempt. Returns an error if the call must not be retried.
     fn record_failure(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
-        let (trouble, unknown) = match verdict {
+        let (trouble, unknown) = match self.dispatcher.with_renewed_token(verdict, self.attempted) {
             Verdict::Final(error) => return Err(self.failure(error)),
             Verdict::NotDone(trouble) => (trouble, false),
             Verdict::Unknown(trouble) => (trouble, true),

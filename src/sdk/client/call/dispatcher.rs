@@ -23,7 +23,7 @@ use super::{
     router::{Router, Toward},
     runtimes::PerRuntime,
     turnstile::Turnstile,
-    verdict::Trouble,
+    verdict::{Trouble, Verdict},
 };
 use crate::wire::{Address, Dialer, Member, Pool};
 
@@ -233,6 +233,18 @@ impl Dispatcher {
         self.router.lock().forget_cluster();
         self.moved.notify_one();
         true
+    }
+
+    /// Turns a refused login into a failed attempt, if the token's file has a newer token than the
+    /// attempt that began at `begun` had.
+    pub(crate) fn with_renewed_token(&self, verdict: Verdict, begun: SharedInstant) -> Verdict {
+        let is_renewed = || self.dialer.credentials().is_some_and(|credentials| credentials.reread(begun));
+        match verdict {
+            Verdict::Final(error) if error.is_login_refused() && is_renewed() => {
+                Verdict::NotDone(Trouble { message: error.to_string(), ..Trouble::default() })
+            }
+            other => other,
+        }
     }
 
     /// Updates the routing state after a failed attempt, and looks for the leader.

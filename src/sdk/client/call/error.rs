@@ -137,6 +137,11 @@ impl Error {
         Error::InvalidArgument { message: format!("the tokio runtime that {task} has shut down") }
     }
 
+    /// Whether the cluster has refused the client's token, which may soon be renewed.
+    pub(crate) fn is_login_refused(&self) -> bool {
+        self.kind() == "UNIDENTIFIED"
+    }
+
     /// Whether the same call may succeed later without any change, and is safe to repeat.
     pub fn is_transient(&self) -> bool {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })

@@ -145,13 +145,17 @@ impl QueueWait<'_> {
         let subject = Subject { session: self.session.id(), token: 0 };
         let dispatcher = self.client.dispatcher();
         dispatcher.admit(&address).await.map_err(Verdict::NotDone)?;
+        let begun = std::time::Instant::now();
         match dispatcher.member(&address).wait(request, timeout).await {
             Ok(answer) => {
                 let header = answer.header().copied();
                 dispatcher.heard(&address, header).await.map_err(Verdict::NotDone)?;
                 Ok(answer)
             }
-            Err(status) => Err(dispatcher.verified(&address, classify(&status, subject)).await),
+            Err(status) => {
+                let verdict = dispatcher.with_renewed_token(classify(&status, subject), begun);
+                Err(dispatcher.verified(&address, verdict).await)
+            }
         }
     }
 

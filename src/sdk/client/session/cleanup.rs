@@ -210,5 +210,5 @@ fn is_unanswered(failure: Option<&Failure>) -> bool {
 }
 
 fn is_token_stale(failure: Option<&Failure>) -> bool {
-    failure.is_some_and(|failure| failure.error.kind() == "UNIDENTIFIED")
+    failure.is_some_and(|failure| failure.error.is_login_refused())
 }

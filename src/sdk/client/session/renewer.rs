@@ -250,7 +250,7 @@ impl Renewer {
                         Err(trouble) => return StreamEnd::Broken(trouble),
                     },
                     Ok(None) => return StreamEnd::Broken(Trouble::member("the stream of renewals ended")),
-                    Err(status) => return StreamEnd::Broken(trouble_of(&status)),
+                    Err(status) => return StreamEnd::Broken(trouble_of(&self.dispatcher, &status)),
                 },
                 () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
                 Some((member, sent, answer)) = self.late.next() => {
@@ -426,8 +426,8 @@ async fn check_origin(
     }
 }
 
-fn trouble_of(status: &Status) -> Trouble {
-    match classify(status, Subject::default()) {
+fn trouble_of(dispatcher: &Dispatcher, status: &Status) -> Trouble {
+    match dispatcher.with_renewed_token(classify(status, Subject::default()), Moment::now().instant) {
         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => trouble,
         Verdict::Final(error) => Trouble::member(error.to_string()),
     }

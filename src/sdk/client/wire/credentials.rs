@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// The minimum time between two reads of a token file.
+/// The time between two reads of a token file, while the cluster accepts the token.
 const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
 /// The prefix of a machine token's `authorization` value.
@@ -32,17 +32,28 @@ pub(super) type Authorization = MetadataValue<Ascii>;
 struct Current {
     value: Option<MetadataValue<Ascii>>,
     read_at: Option<Instant>,
+    /// When a read last found another token than the read before.
+    renewed_at: Option<Instant>,
+}
+
+impl Current {
+    fn set(&mut self, value: Option<Authorization>) {
+        if self.read_at.is_some() && self.value != value {
+            self.renewed_at = Some(Instant::now());
+        }
+        self.value = value;
+    }
 }
 
 impl Credentials {
     /// Uses a fixed token.
     pub fn token(token: impl AsRef<str>) -> Self {
-        let current = Current { value: value(token.as_ref()), read_at: None };
+        let current = Current { value: value(token.as_ref()), ..Current::default() };
         Self { file: None, current: Arc::new(Mutex::new(current)) }
     }
 
-    /// Uses the token in a file. The client rereads the file every few seconds, so the token can be
-    /// renewed while the client runs.
+    /// Uses the token in a file. The client rereads the file every few seconds, and whenever the
+    /// cluster refuses the token. So the token can be renewed while the client runs.
     pub fn token_file(path: impl Into<PathBuf>) -> Self {
         Self { file: Some(path.into()), current: Arc::default() }
     }
@@ -63,13 +74,25 @@ impl Credentials {
         if let Some(file) = &self.file
             && current.read_at.is_none_or(|read_at| read_at.elapsed() >= REREAD_PAUSE)
         {
-            current.read_at = Some(Instant::now());
             match std::fs::read_to_string(file) {
-                Ok(token) => current.value = value(&token),
+                Ok(token) => current.set(value(&token)),
                 Err(error) => tracing::warn!(file = %file.display(), %error, "the token can't be read"),
             }
+            current.read_at = Some(Instant::now());
         }
         current.value.clone()
+    }
+
+    /// Rereads the file after the refusal of a call that began at `begun`. Returns true if the
+    /// token has changed since then.
+    pub(crate) fn reread(&self, begun: Instant) -> bool {
+        let Some(file) = &self.file else { return false };
+        let mut current = self.current.lock();
+        // The file may be empty because another program is just writing it.
+        if let Some(token) = std::fs::read_to_string(file).ok().and_then(|token| value(&token)) {
+            current.set(Some(token));
+        }
+        current.renewed_at.is_some_and(|renewed| renewed >= begun)
     }
 }
 

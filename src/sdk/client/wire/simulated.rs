@@ -46,7 +46,7 @@ impl Dialer {
         "http"
     }
 
-    pub(super) fn credentials(&self) -> Option<Credentials> {
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
         None
     }
 

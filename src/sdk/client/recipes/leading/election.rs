@@ -4,7 +4,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -160,7 +160,9 @@ impl ObserverTask {
                 sleep(backoff.pause()).await;
                 continue;
             };
+            let begun = Instant::now();
             let verdict = self.observe_at(&address, turn).await;
+            let verdict = self.dispatcher.with_renewed_token(verdict, begun);
             match self.dispatcher.verified(&address, verdict).await {
                 Verdict::Final(error) => {
                     let _ = self.views.send(Err(error)).await;

@@ -34,11 +34,14 @@ pub(super) enum Setback {
     Loss(String),
 }
 
-const OUTAGES: [&str; 4] = [
+/// A refused login or certificate counts too, because both get renewed.
+const OUTAGES: [&str; 6] = [
     "the cluster is not available, try again later",
     "it is not known whether the write was done",
     "and its answer was too large to be kept",
     "out of time, try again or allow more time",
+    "refused, UNIDENTIFIED: ",
+    "can't establish a trusted connection",
 ];
 
 impl CampaignError {
@@ -87,6 +90,7 @@ mod tests {
     #[test]
     fn outages_and_losses_are_recognised_however_the_application_wraps_them() {
         let message = || "why".to_owned();
+        let refused = |reason: &str| Error::Refused { reason: reason.into(), message: message(), metadata: [].into() };
         let loss = |id: &str| Some(Setback::Loss(id.to_owned()));
         for (error, expected) in [
             (Error::Unavailable { message: message() }, Some(Setback::Outage)),
@@ -97,6 +101,9 @@ mod tests {
             (Error::NotHeld { token: 7, message: message() }, loss("7")),
             (Error::HandedOver { token: 7 }, loss("7")),
             (Error::SessionLost { session: 255 }, loss("00000000000000ff")),
+            (Error::Untrusted { message: message() }, Some(Setback::Outage)),
+            (refused("UNIDENTIFIED"), Some(Setback::Outage)),
+            (refused("FORBIDDEN"), None),
             (contended(b"l"), None),
             (Error::LockHeld { message: message() }, None),
             (Error::InvalidArgument { message: "the session limit is over 9".to_owned() }, None),

@@ -8,6 +8,7 @@ mod instances;
 mod levels;
 mod limits;
 mod links;
+mod logins;
 mod patience;
 mod persistence;
 mod proclaiming;

@@ -79,7 +79,7 @@ impl Dialer {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    pub(super) fn credentials(&self) -> Option<Credentials> {
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
         self.credentials.clone()
     }
 
