@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 from sandbox import HERE, TOOLS, Sandbox, blocks, temporary_sandbox
-from scenarios import Scenario, load
+from scenarios import load
+from testbed.manual import Scenario
 
 
 def run(scenario: Scenario, sandbox: Sandbox) -> None:

@@ -1,9 +1,6 @@
 # Each function stages a situation, follows its runbook, and checks the result. It begins after
-# "Before you begin", and `check_cluster` of witness.sh ends it. scenarios.py replaces these lines:
-#
-#   follow ANCHOR [N...]                   the section's blocks of commands, or those numbered N
-#   follow_steps ANCHOR ["STEP N..."]      the sections that its numbered steps link to
-#   quote ANCHOR WORDS [NAME=VALUE...]     the command in its prose that has these words
+# "Before you begin", and `check_cluster` of witness.sh ends it. testbed/manual.py explains the
+# lines `follow`, `follow_steps` and `quote`, which it replaces with the manual's commands.
 #
 # A scenario may cause an outage only if one of its sections says "**Outage:**".
 # shellcheck shell=bash disable=SC2016,SC2029,SC2034,SC2154  # The manual shares these variables.

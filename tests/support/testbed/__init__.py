@@ -8,8 +8,9 @@
 | Start the local cluster that users get from `ringfence-cluster` | `Cluster` |
 | Choose each member's flags, addresses and signals | `members.Members`, `etcd.EtcdMembers` |
 | Delay, narrow, break or balance connections | `proxy.Proxy` |
+| Run the manual's commands as printed | `manual.fill` |
 
-Import the last three classes from their modules. They load asyncio and ssl, which the demos don't
+Import the last four names from their modules. Most load asyncio and ssl, which the demos don't
 need. `python_path` in scripts/lib.sh puts this package on the path.
 """
 
