@@ -2,7 +2,7 @@
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::kv_server::Kv;
-use tonic::Request;
+use tonic::{Request, Response};
 
 use super::{Member, Reply, not_implemented};
 
@@ -34,7 +34,7 @@ impl Kv for Member {
     }
 
     async fn txn(&self, _: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
-        not_implemented()
+        self.serve("txn", async || not_implemented().map(Response::into_inner)).await
     }
 
     async fn compact(&self, _: Request<v1::CompactRequest>) -> Reply<v1::CompactResponse> {

@@ -41,12 +41,7 @@ impl Session for Member {
             let member = member.clone();
             async move {
                 let message = message?;
-                let renewal = |id: &u64| v1::SessionRenewal {
-                    session_id: *id,
-                    alive: member.cluster.ttl(*id).is_some(),
-                    ttl_ms: member.cluster.ttl(*id).unwrap_or_default(),
-                    ..Default::default()
-                };
+                let renewal = |id: &u64| member.cluster.renewal(*id);
                 let answer = member.serve("renew", async || {
                     Ok(v1::SessionRenewResponse {
                         header: member.header(),

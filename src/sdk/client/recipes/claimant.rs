@@ -55,7 +55,7 @@ impl Claimant {
             None => Box::pin(open(&request, only_if_free, began)).await.map_err(|error| request.named(error))?,
         };
         let own = request.session.is_none();
-        Ok(Self { request, session, own, suffix, claims, began, repeated: AtomicBool::new(false) })
+        Ok(Self { request, session, own, suffix, claims, began, repeated: AtomicBool::new(false) }.limited())
     }
 
     /// Prepares a candidate's claim. Its session opens without the claim, so that the campaign
@@ -65,7 +65,16 @@ impl Claimant {
         let suffix = request.priority.map(priority_suffix).unwrap_or_default().into();
         let session = request.client.open_session(request.options.clone()).await?;
         let began = Instant::now();
-        Ok(Self { request, session, own: true, suffix, claims: Vec::new(), began, repeated: AtomicBool::new(false) })
+        let repeated = AtomicBool::new(false);
+        Ok(Self { request, session, own: true, suffix, claims: Vec::new(), began, repeated }.limited())
+    }
+
+    /// Makes `max_hold` count from the grant, even if the waiter never wakes to see that.
+    fn limited(self) -> Self {
+        if let Some(limit) = self.request.max_hold {
+            self.session.lease().await_grant(limit);
+        }
+        self
     }
 
     /// Takes the locks if they are free.
@@ -111,9 +120,9 @@ impl Claimant {
         }
         let mut withdrawals = self.withdrawals();
         let claims = match (self.request.is_set(), self.request.priority) {
-            (true, _) => Box::pin(self.wait_for_set()).await?,
-            (false, Some(_)) => Box::pin(self.wait_as_candidate()).await?,
-            (false, None) => self.wait_for_lock().await?,
+            (true, _) => self.unless_hung(Box::pin(self.wait_for_set())).await?,
+            (false, Some(_)) => self.unless_hung(Box::pin(self.wait_as_candidate())).await?,
+            (false, None) => self.unless_hung(Box::pin(self.wait_for_lock())).await?,
         };
         let guard = self.guard(claims)?;
         withdrawals.iter_mut().for_each(CleanupGuard::disarm);
@@ -126,8 +135,14 @@ impl Claimant {
         if self.is_out_of_time() || self.request.is_set() {
             return self.granted().await;
         }
-        let claims = self.wait_as_candidate().await?;
+        let claims = self.unless_hung(Box::pin(self.wait_as_candidate())).await?;
         self.guard(claims)
+    }
+
+    /// Awaits `wait`, and lets the lock's own session expire if the waiting task hangs. That task
+    /// would otherwise get the lock, and never release it.
+    async fn unless_hung<T>(&self, wait: impl Future<Output = T> + Unpin) -> T {
+        if self.own { self.session.lease().tied_to(wait).await } else { wait.await }
     }
 
     async fn ask_once(&self) -> Result<Vec<v1::Claim>, Failure> {
@@ -215,7 +230,16 @@ impl Claimant {
         let mut claims = claims.into_iter();
         let claims = self.request.locks.iter().map(|_| claim_in(claims.next(), "acquire")).collect::<Result<_>>()?;
         let repeated = self.repeated.load(Ordering::Relaxed);
-        Ok(LockGuard::new(self.session.clone(), self.own, claims, repeated, self.request.max_hold))
+        Ok(LockGuard::new(self.session.clone(), self.own, claims, repeated, self.request.max_hold.is_some()))
+    }
+}
+
+impl Drop for Claimant {
+    fn drop(&mut self) {
+        // The session of a `PendingLock` may go on to take other locks.
+        if self.request.max_hold.is_some() {
+            self.session.lease().forget_grant();
+        }
     }
 }
 

@@ -98,7 +98,8 @@ impl Lock {
     }
 
     /// Uses this session instead of opening one. The session's TTL and owner then apply, and the
-    /// session outlives the lock.
+    /// session outlives the lock. So a hung task keeps the lock while its runtime has a free
+    /// worker.
     pub fn session(mut self, session: &Session) -> Self {
         self.0.session = Some(session.clone());
         self
@@ -165,7 +166,8 @@ impl Lock {
     /// background.
     ///
     /// Without [`Lock::session`], the wait also survives outages. After an outage longer than the
-    /// TTL, the client claims again with a new session, at the end of the queue.
+    /// TTL, the client claims again with a new session, at the end of the queue. It does the same
+    /// if the future wasn't polled for [`max_blocking`](crate::ClientBuilder::max_blocking).
     ///
     /// # Errors
     /// When [`Lock::wait`] runs out: [`Error::Timeout`] if others hold the lock, and

@@ -11,7 +11,7 @@
 
 use std::{
     fmt,
-    sync::Weak,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
-/// The longest time that `limit_renewals` honours. A longer time could overflow the clocks.
+/// The longest `max_hold` that counts. A longer time could overflow the clocks.
 const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// How a session, a lock or a leadership ended.
@@ -97,12 +97,21 @@ struct State {
     /// When renewals stop because of `max_hold`. If the lease ends before that time, this field is
     /// cleared, so that the loss isn't reported as `HeldTooLong`.
     limit: Option<Moment>,
+    awaited: Option<AwaitedGrant>,
+}
+
+/// A grant that will set the limit, and that its waiter hasn't seen yet.
+#[derive(Debug)]
+struct AwaitedGrant {
+    max_hold: Duration,
+    /// The highest token of the grant that has set the limit.
+    token: Option<Token>,
 }
 
 impl Lease {
     /// Creates the lease of a session whose opening request was sent at `sent`.
     pub(crate) fn new(id: SessionId, ttl: Duration, sent: Moment) -> Self {
-        let state = State { until: lease_end(sent, ttl), over: None, limit: None };
+        let state = State { until: lease_end(sent, ttl), over: None, limit: None, awaited: None };
         Self {
             id,
             ttl,
@@ -114,8 +123,18 @@ impl Lease {
         }
     }
 
-    pub(crate) fn set_pulses(&self, pulses: Vec<Weak<Pulse>>) {
-        *self.pulses.lock() = pulses;
+    /// Replaces the pulses, and returns the earlier ones.
+    pub(crate) fn set_pulses(&self, pulses: Vec<Weak<Pulse>>) -> Vec<Weak<Pulse>> {
+        std::mem::replace(&mut self.pulses.lock(), pulses)
+    }
+
+    /// Awaits `work`. Meanwhile the holder counts as hung unless this very future is polled.
+    pub(crate) async fn tied_to<T>(&self, work: impl Future<Output = T> + Unpin) -> T {
+        let pulse = Arc::<Pulse>::default();
+        let earlier = self.set_pulses(vec![Arc::downgrade(&pulse)]);
+        let output = pulse.answer_during(work).await;
+        self.set_pulses(earlier);
+        output
     }
 
     /// How long none of the holder's pulses has answered. A runtime that has shut down doesn't
@@ -155,11 +174,33 @@ impl Lease {
         }
     }
 
-    /// Makes the renewals stop once `time` has passed from now.
-    pub(crate) fn limit_renewals(&self, time: Duration) {
-        let limit = Moment::now().after(time.min(LIMIT_MAX));
+    /// Makes the renewals stop once `max_hold` has passed since the grant.
+    pub(crate) fn await_grant(&self, max_hold: Duration) {
+        self.state.lock().awaited = Some(AwaitedGrant { max_hold: max_hold.min(LIMIT_MAX), token: None });
+    }
+
+    /// Records the highest token of the awaited grant, or `None` if a claim still waits. A grant
+    /// may go again, because a candidate lets better ones go first.
+    pub(crate) fn note_grant(&self, token: Option<Token>) {
         let mut state = self.state.lock();
-        state.limit = state.over.is_none().then_some(limit);
+        let State { awaited: Some(awaited), over: None, limit, .. } = &mut *state else { return };
+        let now = Moment::now();
+        let is_reached = limit.is_some_and(|limit| limit.left(now).is_zero());
+        if std::mem::replace(&mut awaited.token, token) != token && !is_reached {
+            *limit = token.map(|_| now.after(awaited.max_hold));
+        }
+    }
+
+    /// Records that the waiter has seen its grant.
+    pub(crate) fn take_grant(&self, token: Token) {
+        self.note_grant(Some(token));
+        self.state.lock().awaited = None;
+    }
+
+    /// Undoes [`Lease::await_grant`], unless the waiter has taken its grant.
+    pub(crate) fn forget_grant(&self) {
+        self.note_grant(None);
+        self.state.lock().awaited = None;
     }
 
     /// Removes the limit on renewals, unless it has already been reached.
@@ -176,8 +217,7 @@ impl Lease {
         self.state.lock().limit.map(|limit| limit.left(Moment::now()))
     }
 
-    /// Waits until the lease ends, or until the time set by `limit_renewals` has passed. Cancel
-    /// safe.
+    /// Waits until the lease ends, or until its `max_hold` has passed. Cancel safe.
     pub(crate) async fn lost_or_limited(&self) -> Loss {
         loop {
             let left = match (self.until_limit(), self.over()) {
@@ -282,7 +322,6 @@ impl Lease {
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use tokio::time::advance;
 
     const TTL: Duration = Duration::from_secs(10);
@@ -354,7 +393,8 @@ mod tests {
     async fn the_earlier_of_the_hold_limit_and_the_leases_end_is_reported() {
         let [limited, lapsed, closed] = [TTL / 2, TTL * 2, TTL / 2].map(|limit| {
             let lease = lease();
-            lease.limit_renewals(limit);
+            lease.await_grant(limit);
+            lease.take_grant(1);
             lease
         });
         closed.end(Loss::Closed);
@@ -364,6 +404,19 @@ mod tests {
         assert_eq!(limited.lost_or_limited().await, Loss::HeldTooLong);
         assert_eq!(lapsed.lost_or_limited().await, Loss::Lapsed);
         assert_eq!(closed.lost_or_limited().await, Loss::Closed);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_grant_that_the_waiter_takes_counts_against_its_limit() {
+        for (taken, is_reached) in [(1, true), (2, false)] {
+            let lease = lease();
+            lease.await_grant(TTL / 2);
+            lease.note_grant(Some(1));
+            advance(TTL / 3).await;
+            lease.take_grant(taken);
+            advance(TTL / 3).await;
+            assert_eq!(lease.until_limit() == Some(Duration::ZERO), is_reached);
+        }
     }
 
     #[test]

@@ -361,6 +361,8 @@ impl Renewer {
                 if renewal.claims() == v1::ClaimsReport::Complete {
                     let tokens = [&renewal.held_tokens[..], &renewal.waiting_tokens[..]].concat();
                     entry.lease.list_claims(tokens, asked.instant);
+                    let granted = renewal.held_tokens.iter().max().filter(|_| renewal.waiting_tokens.is_empty());
+                    entry.lease.note_grant(granted.copied());
                 }
                 entry.lease.renewed(sent);
                 #[cfg(madsim)]

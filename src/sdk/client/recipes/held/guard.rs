@@ -32,19 +32,12 @@ pub struct LockGuard {
 }
 
 impl LockGuard {
-    pub(crate) fn new(
-        session: Session,
-        own: bool,
-        claims: Vec<Claim>,
-        repeated: bool,
-        max_hold: Option<Duration>,
-    ) -> Self {
+    pub(crate) fn new(session: Session, own: bool, claims: Vec<Claim>, repeated: bool, has_limit: bool) -> Self {
         #[cfg(madsim)]
         let repeated = repeated && !ringfence_probes::plant!(LateClaimStays);
-        if let Some(limit) = max_hold {
-            session.lease().limit_renewals(limit);
+        if has_limit {
+            session.lease().take_grant(claims.iter().map(|claim| claim.token).max().unwrap_or_default());
         }
-        let has_limit = max_hold.is_some();
         Self { held: HeldLock::new(session, claims), own, repeated, has_limit, released: false }
     }
 

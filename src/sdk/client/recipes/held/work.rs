@@ -4,14 +4,14 @@ use std::{
     any::Any,
     future::pending,
     panic::{AssertUnwindSafe, resume_unwind},
-    sync::Arc,
+    pin::pin,
 };
 
 use futures::FutureExt as _;
 use tokio::time::timeout;
 
 use super::{guard::LockGuard, handle::HeldLock};
-use crate::call::{Error, Pulse, Result};
+use crate::call::{Error, Result};
 
 pub(crate) type Panic = Box<dyn Any + Send>;
 
@@ -37,21 +37,25 @@ impl LockGuard {
     /// Awaits `work`, and catches its panic. Meanwhile, this watches for a loss, and lets the lease
     /// run out if the work hangs in a blocking call.
     pub(crate) async fn supervise<T>(&self, work: impl Future<Output = T>) -> Result<T, Panic> {
-        let pulse = Arc::<Pulse>::default();
-        if self.own {
-            self.session().lease().set_pulses(vec![Arc::downgrade(&pulse)]);
-        }
-        let watching = async {
-            self.watch().await;
-            pending().await
-        };
-        let ended = tokio::select! {
-            biased;
-            never = pulse.answer_during(watching) => never,
-            ended = AssertUnwindSafe(Box::pin(work)).catch_unwind() => ended,
-        };
+        let watched = pin!(async {
+            let watching = async {
+                self.watch().await;
+                pending().await
+            };
+            tokio::select! {
+                biased;
+                never = watching => never,
+                ended = AssertUnwindSafe(Box::pin(work)).catch_unwind() => ended,
+            }
+        });
+        let ended = self.unless_hung(watched).await;
         // A panic must fail a simulation.
         ended.map_err(|panic| if cfg!(madsim) { resume_unwind(panic) } else { panic })
+    }
+
+    /// Awaits `work`, and lets the lock's own session expire if the calling task hangs.
+    pub(crate) async fn unless_hung<T>(&self, work: impl Future<Output = T> + Unpin) -> T {
+        if self.own { self.session().lease().tied_to(work).await } else { work.await }
     }
 
     /// Releases the lock, and fails only if it was lost. The work has ended within the lease, so an

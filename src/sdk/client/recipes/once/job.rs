@@ -65,7 +65,7 @@ impl Once {
                     granted => granted?,
                 },
             };
-            match self.begin(&guard).await {
+            match guard.unless_hung(Box::pin(self.begin(&guard))).await {
                 Ok(OnceTurn::Ours(run)) => return Ok(Some((guard, run))),
                 Err(Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. }) => {}
                 finished_or_failed => {

@@ -3,6 +3,7 @@
 
 mod calls;
 mod giving_up;
+mod hangs;
 mod holding;
 mod instances;
 mod levels;
