@@ -1,7 +1,10 @@
 //! A proxy in front of a fake member. The proxy forwards HTTP connections to the member. When a
 //! client opens a link, the proxy hands that connection to the test.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -27,6 +30,7 @@ pub struct Front {
     pub node: Node,
     pub client: Client,
     links: UnboundedReceiver<TcpStream>,
+    accepted: Arc<AtomicUsize>,
 }
 
 impl Front {
@@ -39,14 +43,22 @@ impl Front {
         node.address = listener.local_addr().unwrap();
         cluster.joined(1, node.address);
         let (others, links) = mpsc::unbounded_channel();
+        let accepted = Arc::<AtomicUsize>::default();
+        let counter = accepted.clone();
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
+                counter.fetch_add(1, Ordering::Relaxed);
                 tokio::spawn(pass_on(stream, behind, others.clone()));
             }
         });
         let client = builder(std::slice::from_ref(&node)).build().unwrap();
-        Self { world: cluster, node, client, links }
+        Self { world: cluster, node, client, links, accepted }
+    }
+
+    /// The number of connections so far, of all kinds.
+    pub fn accepted(&self) -> usize {
+        self.accepted.load(Ordering::Relaxed)
     }
 
     /// Waits for the next connection that isn't HTTP.

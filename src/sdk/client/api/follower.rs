@@ -220,7 +220,8 @@ impl Follower {
         self.parts = parts;
         let known = self.dispatcher.known();
         let member = self.dispatcher.member(address);
-        let opened = member.progress.unless_silent(START_TIMEOUT, member.watch(self.create())).await;
+        let opening = member.watch(self.create(), self.options.shares_connection);
+        let opened = member.progress.unless_silent(START_TIMEOUT, opening).await;
         let (requests, mut answers) = match opened {
             Some(Ok(stream)) => stream,
             Some(Err(status)) => return stream_end(&status),

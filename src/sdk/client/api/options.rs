@@ -295,6 +295,8 @@ pub struct WatchOptions {
     pub(crate) no_delete: bool,
     pub(crate) prev: bool,
     pub(crate) progress: Option<Duration>,
+    /// The watch may be too short to repay a link of its own.
+    pub(crate) shares_connection: bool,
 }
 
 impl WatchOptions {
@@ -308,6 +310,7 @@ impl WatchOptions {
             no_delete: false,
             prev: false,
             progress: None,
+            shares_connection: false,
         }
     }
 

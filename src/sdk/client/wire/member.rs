@@ -227,10 +227,10 @@ impl Member {
             .await
     }
 
-    /// Opens a watch on its own link, or over gRPC if no link is available.
-    pub(crate) async fn watch(&self, create: WatchCreate) -> Result<OpenWatch, Status> {
+    /// Opens a watch on its own link, or over gRPC if no link is available or wanted.
+    pub(crate) async fn watch(&self, create: WatchCreate, shares_connection: bool) -> Result<OpenWatch, Status> {
         let create = WatchRequest { request: Some(watch_request::Request::Create(create)) };
-        let answers = self.links.watch(create.clone()).await?;
+        let answers = if shares_connection { None } else { self.links.watch(create.clone()).await? };
         #[cfg(madsim)]
         dial::took(answers.is_some(), [marks::WATCH_ON_LINK, marks::WATCH_OVER_GRPC]);
         if let Some(answers) = answers {

@@ -24,9 +24,6 @@ use crate::{
 /// The `tracing` target of the warning about a lost lock, for programs that report losses
 /// themselves.
 pub const LOSS_LOG_TARGET: &str = "ringfence_client::loss";
-/// Work that ends within this time needs no watch, which would cost a connection. A later watch
-/// misses nothing, because it begins at the claim's revision.
-const WATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// A held lock, as the work under it sees it. From [`Lock::run`](crate::Lock::run). A
 /// [`LockGuard`](crate::LockGuard) and a [`Term`](crate::Term) have its methods too.
@@ -194,7 +191,6 @@ impl HeldLock {
     /// Like [`HeldLock::lost`], on behalf of all clones. The caller must keep awaiting it.
     pub(crate) async fn watch(&self) -> Loss {
         self.0.is_watched.store(true, Ordering::Relaxed);
-        let _ = tokio::time::timeout(WATCH_DELAY, self.ended(false)).await;
         self.ended(true).await
     }
 

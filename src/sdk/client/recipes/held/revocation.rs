@@ -17,6 +17,9 @@ use crate::{
     session::{Client, Session},
 };
 
+/// A hold that ends within this time needs no watch. A later watch misses nothing, because it
+/// begins at the claim's revision.
+const WATCH_DELAY: Duration = Duration::from_millis(20);
 /// The pause between attempts to watch a claim.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The pause between the renewals of a holder that may neither watch nor validate its claim.
@@ -55,6 +58,9 @@ impl Bookmark {
 /// Waits until a watch shows that the claim is gone. Cancel safe.
 pub(super) async fn deleted(session: &Session, claim: &Claim, bookmark: &Bookmark) {
     let (client, mut from) = (session.client(), claim.token + 1);
+    if let Some(delay) = WATCH_DELAY.checked_sub(bookmark.granted.elapsed()) {
+        sleep(delay).await;
+    }
     loop {
         let Err(last) = watch_from(client, claim, from, bookmark).await else { return };
         match last {
@@ -102,7 +108,8 @@ async fn owns(client: &Client, claim: &Claim) -> Result<bool, Error> {
 async fn watch_from(client: &Client, claim: &Claim, from: u64, bookmark: &Bookmark) -> Result<(), Option<Error>> {
     let marked = if client.cluster_changes() == 0 { bookmark.next.load(Ordering::Relaxed) } else { 0 };
     let options = WatchOptions::key(&claim.key).from_revision(from.max(marked)).no_put();
-    let mut watcher = client.watch(options.progress(PROGRESS_INTERVAL)).await.map_err(Some)?;
+    let options = WatchOptions { shares_connection: true, ..options.progress(PROGRESS_INTERVAL) };
+    let mut watcher = client.watch(options).await.map_err(Some)?;
     bookmark.refusal.set(None);
     if marked > from && client.cluster_changes() > 0 {
         return Err(None);

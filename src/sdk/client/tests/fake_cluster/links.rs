@@ -1,8 +1,11 @@
-//! The fallback to gRPC when a member refuses links or doesn't answer on them.
+//! The use of gRPC when a member refuses links or doesn't answer on them, and for a lock's watch.
 
-use ringfence_client::Credentials;
-use ringfence_client_fake::{Front, builder, connected};
+use std::time::Duration;
+
+use ringfence_client::{Credentials, Error};
+use ringfence_client_fake::{Front, builder, connected, over_grpc};
 use ringfence_link::{Kind, preface};
+use ringfence_proto::v1::PipelineResponse;
 use tokio::io::AsyncReadExt as _;
 
 #[tokio::test]
@@ -41,4 +44,32 @@ async fn a_token_goes_over_grpc_to_a_member_whose_links_know_no_tokens() {
     assert_eq!(connection.read(&mut [0]).await.unwrap(), 0, "the token must wait for the member's preface");
     put.await.unwrap().unwrap();
     assert_eq!(front.node.calls("put"), 1);
+}
+
+#[tokio::test]
+async fn holding_a_lock_opens_no_connection_of_its_own() {
+    let mut front = Front::new().await;
+    let (world, client) = (front.world.clone(), front.client.clone());
+    let mut locks = tokio::spawn(async move {
+        for _ in 0..20 {
+            let robbed = client.lock("l").ttl(Duration::from_secs(600)).run(|_| async {
+                world.release(&"l".into(), |_| true);
+                std::future::pending::<Result<(), Error>>().await
+            });
+            assert!(matches!(robbed.await, Err(Error::NotHeld { .. })), "only its watch tells the holder");
+        }
+    });
+    let mut link = front.calls().await;
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut locks => break done.unwrap(),
+            Some(calls) = link.next() => link.say(PipelineResponse { answers: over_grpc(calls), ..Default::default() }),
+            mut other = front.connection() => {
+                let kind = preface::agree(&mut other, &[Kind::Watches]).await;
+                assert_ne!(kind.ok().flatten(), Some(Kind::Watches));
+            }
+        }
+    }
+    assert!(front.accepted() < 20, "{} connections", front.accepted());
 }
