@@ -143,8 +143,9 @@ impl ClientBuilder {
         self.renewals.spawn(cleanup::run(dispatcher.clone(), cleanups_due))?;
         self.renewals.spawn(renewer.run())?;
         let home = dispatcher.pulse();
+        let process = matches!(self.renewals, Renewals::OnThread).then(std::process::id);
         Ok(Client {
-            shared: Arc::new(Shared { dispatcher, cleanups, commands, home, level: AtomicU32::new(0) }),
+            shared: Arc::new(Shared { dispatcher, cleanups, commands, home, process, level: AtomicU32::new(0) }),
             deadline: self.deadline,
             freshness: Freshness::Linearizable,
         })
@@ -168,6 +169,8 @@ struct Shared {
     commands: CommandSender,
     /// The pulse of the runtime in which the client was built.
     home: Weak<Pulse>,
+    /// The process whose thread renews the leases, if a thread does.
+    process: Option<u32>,
     /// The highest feature level that the cluster is known to have. It never decreases.
     level: AtomicU32,
 }
@@ -285,6 +288,9 @@ impl Client {
     /// remain until their TTL expires. During an outage, the call takes up to a minute. Cancel
     /// safe.
     pub async fn flush(&self) {
+        if self.is_forked() {
+            return;
+        }
         let (done, mut flushed) = mpsc::unbounded_channel();
         drop(self.clean_up_later(Cleanup::Flush(done)));
         flushed.recv().await;
@@ -301,7 +307,16 @@ impl Client {
 
     /// Refuses to open a session that nothing would renew.
     pub(super) fn require_renewer(&self) -> Result<()> {
+        if self.is_forked() {
+            let message = "this client was built before a fork, and its thread for leases stayed in the parent; \
+                           build the client after the fork";
+            return Err(Error::InvalidArgument { message: message.to_owned() });
+        }
         if self.shared.commands.is_closed() { Err(Error::runtime_gone("renews this client's leases")) } else { Ok(()) }
+    }
+
+    fn is_forked(&self) -> bool {
+        self.shared.process.is_some_and(|process| process != std::process::id())
     }
 
     /// The pulses for a session that the caller opens. The client's first runtime is among them,
@@ -327,5 +342,17 @@ mod tests {
         let mut neglected = Box::pin(dispatcher.in_touch(&address));
         assert!(futures::poll!(&mut neglected).is_pending());
         assert_eq!(timeout(Duration::from_secs(600), dispatcher.in_touch(&address)).await, Ok(false));
+    }
+
+    /// A real fork needs unsafe code, so this test changes the client's record of its process.
+    #[tokio::test]
+    async fn a_client_from_before_a_fork_refuses_locks_and_says_why() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let builder = Client::builder([silent.local_addr().unwrap().to_string()]);
+        let mut client = builder.deadline(Duration::from_secs(1)).build().unwrap();
+        *Arc::get_mut(&mut client.shared).unwrap().process.as_mut().unwrap() += 1;
+        let error = client.open_session(Default::default()).await.unwrap_err();
+        assert!(error.to_string().contains("before a fork"), "{error}");
+        assert!(error.ends_campaign(Duration::MAX));
     }
 }
