@@ -2,6 +2,7 @@
 //!
 //! In simulation, `simulated.rs` replaces this module and exports the same names.
 
+mod timed;
 mod tls;
 
 use std::{error::Error, future::Future, net::IpAddr, time::Duration};
@@ -18,6 +19,7 @@ use tonic::{
 
 use super::{address::Address, credentials::Credentials, failure::sources, progress::Progress, traces::Traces};
 
+use timed::Timed;
 pub use tls::TlsOptions;
 
 /// A gRPC connection that adds the client's credentials to each call.
@@ -90,8 +92,11 @@ impl Dialer {
             Some(connector) => {
                 endpoint.connect_with_connector_lazy(Wrapping { connector, wrap: move |wire| progress.meter(wire) })
             }
-            None => endpoint.connect_timeout(self.connect_timeout).connect_with_connector_lazy(Wrapping {
-                connector: lookup::plain_connector(self.connect_timeout),
+            None => endpoint.connect_with_connector_lazy(Wrapping {
+                connector: Timed {
+                    connector: lookup::plain_connector(self.connect_timeout),
+                    limit: self.connect_timeout,
+                },
                 wrap: move |wire| progress.meter(wire),
             }),
         };
@@ -179,4 +184,27 @@ pub(crate) fn is_untrusted(status: &Status) -> bool {
 pub(crate) fn wants_tls(status: &Status) -> bool {
     // A status that a member sent has no `source` error, so this matches only transport errors.
     sources(status).last().is_some_and(|error: &dyn Error| error.to_string().contains(TLS_ALONE))
+}
+
+#[cfg(test)]
+mod tests {
+    use ringfence_proto::v1::{PutRequest, kv_client::KvClient};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    /// The paused clock skips to the timeout while another thread looks the name up.
+    #[tokio::test(start_paused = true)]
+    async fn a_request_whose_dial_by_name_timed_out_was_not_sent() {
+        let unheard = TcpSocket::new_v4().unwrap();
+        unheard.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint =
+            Endpoint::try_from(format!("http://localhost:{}", unheard.local_addr().unwrap().port())).unwrap();
+        let dialer = Dialer::new(Duration::from_millis(1), None, None, Traces::default()).unwrap();
+        for _ in 0..20 {
+            let mut kv = KvClient::new(dialer.channel(endpoint.clone(), &Progress::default()));
+            let status = kv.put(PutRequest::default()).await.unwrap_err();
+            assert!(is_unconnected(&status), "{status:?}");
+        }
+    }
 }
