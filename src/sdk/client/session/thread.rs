@@ -1,5 +1,5 @@
 //! The thread that renews and closes sessions, so that an application's blocking call costs no
-//! lease. All clients of a process share it, and it ends after the last of them.
+//! lease. All clients of a process share it, and it ends after their last cleanup.
 
 use std::{
     io,
@@ -11,6 +11,8 @@ use tokio::{
     runtime::{Builder, Handle},
     sync::oneshot,
 };
+
+use crate::wire::Traces;
 
 static RUNNING: Mutex<Weak<LeaseThread>> = Mutex::new(Weak::new());
 
@@ -43,6 +45,7 @@ fn start() -> io::Result<LeaseThread> {
     // The new thread builds the runtime, because the caller's task must not drop one.
     let run = move || match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
+            Traces::skip_this_thread();
             drop(started.send(Ok(runtime.handle().clone())));
             let _ = runtime.block_on(unused);
         }

@@ -1,6 +1,10 @@
 //! The application's current trace context.
 
-use std::{fmt, sync::Arc};
+use std::{cell::Cell, fmt, sync::Arc};
+
+thread_local! {
+    static IS_UNTRACED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Holds the callback that returns the trace context for each call.
 #[derive(Clone, Default)]
@@ -11,9 +15,15 @@ impl Traces {
         Self(Some(Arc::new(current)))
     }
 
+    /// Keeps the calling thread from running any client's callback, which may be slow.
+    #[cfg(not(madsim))]
+    pub(crate) fn skip_this_thread() {
+        IS_UNTRACED.set(true);
+    }
+
     /// Returns the `traceparent` header's value; empty without a trace.
     pub(super) fn current(&self) -> String {
-        self.0.as_ref().and_then(|current| current()).unwrap_or_default()
+        self.0.as_ref().filter(|_| !IS_UNTRACED.get()).and_then(|current| current()).unwrap_or_default()
     }
 }
 

@@ -6,6 +6,7 @@ mod giving_up;
 mod hangs;
 mod holding;
 mod instances;
+mod lease_thread;
 mod levels;
 mod limits;
 mod links;
