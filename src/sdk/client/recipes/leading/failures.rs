@@ -6,6 +6,7 @@
 use crate::{
     call::Error,
     recipes::{held::Panic, queue::CONTENDED},
+    session::Loss,
 };
 
 /// Any error of a leader's work. `?` converts other errors to it, also those of `anyhow`.
@@ -43,6 +44,7 @@ const OUTAGES: [&str; 6] = [
     "refused, UNIDENTIFIED: ",
     "can't establish a trusted connection",
 ];
+const LOSSES: [Loss; 5] = [Loss::Lapsed, Loss::Expired, Loss::Closed, Loss::Revoked, Loss::HeldTooLong];
 
 impl CampaignError {
     pub(super) fn panicked(panic: Panic) -> Self {
@@ -67,11 +69,12 @@ fn setback_in(text: &str) -> Option<Setback> {
         words.find(|(_, rest)| rest.starts_with(after)).map(|(word, _)| word)
     };
     let session = || word_between("session ", "is over").filter(|id| id.len() == 16);
-    Some(match word_between("the claim with token ", "is ").or_else(session)? {
-        // A waiter has no token, so two such losses aren't the same.
-        "0" => Setback::Outage,
-        lost => Setback::Loss(lost.to_owned()),
-    })
+    match word_between("the claim with token ", "is ").or_else(session) {
+        // Neither a waiter nor a bare `Loss` has a token, so two such losses aren't the same.
+        Some("0") => Some(Setback::Outage),
+        Some(lost) => Some(Setback::Loss(lost.to_owned())),
+        None => LOSSES.iter().any(|loss| text.contains(&loss.to_string())).then_some(Setback::Outage),
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 #![cfg(not(madsim))]
 
 mod calls;
+mod campaigns;
 mod giving_up;
 mod hangs;
 mod holding;
