@@ -274,7 +274,8 @@ class Recipes(Case):
 
     def inspect(self, backup: Path) -> None:
         """Verifies the backup with the manual's pod, while the old volumes still exist."""
-        create = documented("Restoring").split("kubectl wait")[0]
+        # No kubelet would end the recipe's wait.
+        create = documented("Restoring").split("kubectl wait")[0] + ")"
         run("bash", "-ec", create, cwd=package("*-chart.tgz").parent, env=self.api.env)
         reader, _ = self.node.admit("reader", self.api.get("pod", "ringfence-backups")["spec"], "")
         with backup.open("rb") as file:

@@ -1,4 +1,4 @@
-"""The container image's file system and settings. No container engine runs them."""
+"""The container image's file system and settings. tests/compat/containers has an engine."""
 
 from __future__ import annotations
 
