@@ -1,4 +1,5 @@
 # Three members in containers, for development: docker compose -f cluster/compose/compose.yaml up --build
+# docs/install.md shows how to use the released image instead, with RINGFENCE_IMAGE.
 # Every key of the configuration is a variable here: RINGFENCE_ and the key in capitals.
 # Clients inside the network reach node1:7601 and so on; from the host only the port of each node that is published here.
 name: ringfence
@@ -29,7 +30,7 @@ services:
   node1:
     <<: *node
     # Builds of one tag would collide. The other members' tags share this image's layers.
-    image: ringfence
+    image: ${RINGFENCE_IMAGE:-ringfence}
     environment:
       <<: *settings
       RINGFENCE_NODE_ID: "1"
@@ -39,6 +40,7 @@ services:
     ports: ["127.0.0.1:7601:7601"]
   node2:
     <<: *node
+    image: ${RINGFENCE_IMAGE:-ringfence-node2}
     environment:
       <<: *settings
       RINGFENCE_NODE_ID: "2"
@@ -48,6 +50,7 @@ services:
     ports: ["127.0.0.1:7602:7601"]
   node3:
     <<: *node
+    image: ${RINGFENCE_IMAGE:-ringfence-node3}
     environment:
       <<: *settings
       RINGFENCE_NODE_ID: "3"
