@@ -74,6 +74,33 @@ jobs:
           restore-keys: cargo-
       - run: .ci/run ${{ matrix.part && 'install' }} ${{ matrix.part }}
 
+  # The part `containers`. Its rig needs cgroup v1, so these trials get kind and the runner's Docker.
+  containers:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # This job has never run, so it blocks no release yet.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # The trials upgrade from an earlier commit.
+          fetch-depth: 0
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - name: Install the tools
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y buildah mmdebstrap debian-archive-keyring
+          rustup toolchain install
+          kind create cluster --name trials
+      - name: Run the trials
+        run: |
+          tests/compat/containers/run --context kind-trials \
+            --load 'kind load image-archive --name trials' --docker unix:///var/run/docker.sock
+
   # The README's two commands, with Apple's own bash and Python.
   macos:
     runs-on: macos-15

@@ -79,6 +79,17 @@ install_redis() {
 
 install_measuring() { install_packages $(missing valgrind:valgrind); }
 
+# The programs of tests/compat/containers/rig stay off PATH, and none is installed as a service.
+# A machine that can't run the rig may still name its own engines, so it needs only the clients.
+install_containers() {
+    install_packaging || return
+    [[ $(uname -m) == x86_64 && -d /sys/fs/cgroup/memory && ! -x $tools/rig/conda/bin/kubelet ]] || return 0
+    tools=$tools/rig unpack_packages docker.io containerd runc tini catatonit conntrack \
+        containernetworking-plugins libnetfilter-conntrack3 libdevmapper1.02.1 &&
+        micromamba create -qy -p "$tools/rig/conda" -c conda-forge kubernetes-{server,node,client}=1.34.3 \
+            kubernetes-helm=4.2.0 docker-compose=5.5.1 coredns etcd
+}
+
 install_packaging() {
     install_packages $(missing buildah:buildah mmdebstrap:mmdebstrap) &&
         install_conda api-server "kubectl kube-apiserver" kubernetes-server=1.34.3 kubernetes-client=1.34.3

@@ -15,7 +15,8 @@ from table import STEPS
 
 TEST_TIERS = ["default", "compat", "long"]
 # `.ci/run all` runs these tiers. It has the whole suites, so it needs no `samples`.
-PARTS = ["install", "verify", *TEST_TIERS, "last-release", "mistakes", "systems", "measure"]
+PARTS = ["install", "verify", *TEST_TIERS]
+PARTS += ["last-release", "containers", "mistakes", "systems", "measure"]
 # Its fresh seeds differ in each run, so `all` leaves it out, and gives one verdict for one commit.
 SEARCH = "search"
 # The tiers that each word of .ci/run stands for.

@@ -67,6 +67,7 @@ STEPS = [
     install("install-browser", "install_browser"),
     install("install-redis", "install_redis"),
     *only_in_all(install("install-packaging", "install_packaging"),
+                 install("install-containers", "install_containers"),
                  install("install-measuring", "install_measuring")),
 
     # The packages' check often waits for downloads, so it runs while the simulation's build can
@@ -176,6 +177,9 @@ STEPS = [
         real("baseline", "last-release", f"{RELEASED} baseline", "build-last-release"),
         real("upgrade", "last-release", "upgrade_last_release", "build-last-release"),
         real("released-cli", "last-release", "released_cli", "build-last-release build-programs"),
+
+        real("containers", "containers", "tests/compat/containers/run",
+             "build-last-release build-programs"),
 
         real("fresh-properties", "search", "fresh_properties", "build-slow-tests"),
         real("fresh-calls", "search", 'tests/compat/etcd/run calls --seed "$(fresh_seed)"'),

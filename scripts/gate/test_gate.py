@@ -61,7 +61,9 @@ class Table(unittest.TestCase):
     def test_the_workflow_runs_every_part_of_all(self) -> None:
         workflow = Path(".github/workflows/ci.yaml").read_text(encoding="utf-8")
         [parts] = re.findall(r"\|\| '\[(.*)\]'", workflow)
-        self.assertEqual({"install", *re.findall(r"[\w-]+", parts)}, {*PARTS, SEARCH})
+        self.assertEqual({"install", "containers", *re.findall(r"[\w-]+", parts)}, {*PARTS, SEARCH})
+        # That part has a job of its own, because it needs the runner's Docker.
+        self.assertIn("tests/compat/containers/run --context", workflow)
 
     def test_some_step_runs_each_part_of_the_clients_suite(self) -> None:
         main = Path("tests/compat/clients/main.py").read_text(encoding="utf-8")

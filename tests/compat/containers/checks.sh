@@ -1,0 +1,72 @@
+# The checks that the trials of both engines share. An engine's helpers define `witness_log`,
+# `stop_witness`, `describe` and `clean_up`.
+# shellcheck shell=bash
+set -eEo pipefail
+exec 3>&1
+trap 'echo "failed: $BASH_COMMAND" >&3' ERR
+trap 'code=$?; set +e; trap - ERR; ((code == 0)) || describe; clean_up >/dev/null 2>&1; exit $code' EXIT
+trap 'exit 143' TERM
+
+fail() {
+    echo "failed: $*" >&3
+    exit 1
+}
+
+step() { echo "== $(date +%T) $*"; }
+
+# same WHAT FOUND WANTED
+same() { [[ $2 == "$3" ]] || fail "$1: found '$2', wanted '$3'"; }
+
+# prints PATTERN COMMAND…
+prints() { [[ $("${@:2}" 2>&1 || true) =~ $1 ]]; }
+
+# refuses PATTERN COMMAND…: the command must fail with such a message, which stays in `refusal`.
+refuses() {
+    if refusal=$("${@:2}" 2>&1); then fail "this succeeded: ${*:2}"; fi
+    echo "$refusal"
+    [[ $refusal =~ $1 ]] || fail "the refusal lacks: $1"
+}
+
+eventually() {
+    local deadline=$((SECONDS + 600))
+    until "$@"; do
+        ((SECONDS < deadline)) || fail "waited in vain for: $*"
+        sleep 3
+    done
+}
+
+outage=forbidden
+ttl=20s
+# A trial calls this before it starts the witness, if the manual announces an outage. Then writes may
+# fail, and the lock must outlast a slow machine.
+# shellcheck disable=SC2034
+expect_outage() { outage=announced ttl=20m; }
+
+acknowledged() { witness_log | sed -n 's/^acknowledged //p'; }
+
+has_written_over() {
+    local log
+    log=$(witness_log 2>&1) || return
+    [[ $log != *"the lock ended"* ]] || fail "the witness lost its lock"
+    (($(grep -c ^acknowledged <<<"$log") > $1))
+}
+
+await_write() { eventually has_written_over "$(acknowledged | wc -l)"; }
+
+# A trial that restores calls this before its backup.
+remember_writes() { acknowledged >must-survive; }
+
+check_witness() {
+    await_write
+    stop_witness
+    eventually prints "the witness has ended" witness_log
+    witness_log >witness.log
+    grep -qx "the lock ended with exit code 0" witness.log || fail "the witness lost its lock"
+    [[ $outage == announced ]] || ! grep -q ^failed witness.log || fail "a write failed"
+    [[ -e must-survive ]] || remember_writes
+    if grep -vxFf witness.log must-survive; then fail "these acknowledged writes are lost"; fi
+    echo "the lock held; $(grep -c ^acknowledged witness.log) writes succeeded," \
+        "and $(grep -c ^failed witness.log || true) failed"
+}
+
+describe_witness() { witness_log | grep -vE '^(acknowledged |app/written/)' | tail -n 20; }

@@ -1,0 +1,56 @@
+# Each function is a trial on Docker, which `check_witness` of checks.sh ends. testbed/manual.py
+# explains the lines `follow` and `quote`, which it replaces with the commands of docs/install.md.
+# shellcheck shell=bash
+
+image() {
+    (
+        follow the-image 1
+    ) &
+    try_server
+    (
+        follow the-image 2
+    ) &
+    try_server
+    refuses /tmp docker run --rm --read-only "$IMAGE" --dev
+
+    step "a member keeps its data in a volume"
+    expect_outage
+    server=$(docker run --detach --read-only -p 127.0.0.1:7601:7601 \
+        --env RINGFENCE_DATA_DIR=/var/lib/ringfence/data "$IMAGE" --dev --client-listen 0.0.0.0:7601)
+    eventually is_healthy "$server"
+    start_witness host 127.0.0.1:7601
+    docker kill "$server"
+    docker start "$server"
+}
+
+compose() {
+    docker load --input ringfence-*-image-*.tar.gz
+    follow compose
+    for port in 7601 7602 7603; do outside --endpoints "127.0.0.1:$port" kv put port "$port"; done
+    start_witness "${COMPOSE_PROJECT_NAME}_default" node1:7601,node2:7601,node3:7601
+    for member in node1 node2 node3; do
+        docker compose restart "$member"
+        docker compose up --no-build --wait
+    done
+}
+
+compose-outages() {
+    docker load --input ringfence-*-image-*.tar.gz
+    follow compose
+    expect_outage
+    start_witness host 127.0.0.1:7601,7602,7603
+    docker compose kill node2
+    await_write
+    quote compose "compose down"
+    follow compose
+    await_write
+
+    step "restore"
+    remember_writes
+    docker compose exec node1 ringfence backup /tmp/today.backup
+    docker compose exec -T node1 cat /tmp/today.backup >today.backup
+    docker compose down --volumes
+    sed -i 's/RINGFENCE_CLUSTER: compose/&-2/' "$COMPOSE_FILE"
+    docker compose run --rm -T node1 restore - <today.backup
+    follow compose
+}
