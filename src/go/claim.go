@@ -62,6 +62,9 @@ type claim struct {
 	onlyIfFree  bool
 	// A function runs under the lock, so the client knows when the work ends.
 	isScoped bool
+	// Lead takes these two out before it claims.
+	keepsGoing func(error) bool
+	status     *CampaignStatus
 
 	session    *session
 	state      *pb.Claim
@@ -102,6 +105,9 @@ func (c *claim) validate() error {
 	if c.keep != nil {
 		return invalid("only Once takes WithKeep")
 	}
+	if c.keepsGoing != nil || c.status != nil {
+		return invalid("only Lead takes WithKeepGoing, WithKeepGoingIf and WithStatus")
+	}
 	return nil
 }
 
@@ -128,9 +134,7 @@ func (c *claim) acquire(caller context.Context) (*Lock, error) {
 		}
 		isOver := c.session.check() != nil
 		if err == nil && !isOver {
-			if c.maxHold != nil {
-				c.session.limit(*c.maxHold)
-			}
+			c.session.beginHold()
 			return newLock(caller, c), nil
 		}
 		if err == nil {
@@ -191,6 +195,9 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		return status.Error(codes.Unimplemented, "locks need members of version 0.2.0 or later")
 	}
 	c.session, c.state, c.history = client.newSession(id, c.ttl, sent), reply.Claim, via.history
+	if c.maxHold != nil {
+		c.session.limit(*c.maxHold)
+	}
 	return nil
 }
 

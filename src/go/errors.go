@@ -36,6 +36,9 @@ var (
 	ErrClosed = errors.New("ringfence: the client is closed")
 )
 
+// errStaleLogin is the cluster's refusal of a token that has expired, or whose password has changed.
+var errStaleLogin = errors.New("ringfence: the login is stale")
+
 // RefusedError is the cluster's refusal of a request.
 type RefusedError struct {
 	// Reason is a name from the API reference, such as LIMIT_EXCEEDED.
@@ -62,6 +65,14 @@ func (e *RefusedError) Unwrap() error {
 	}
 	return nil
 }
+
+// Is lets a campaign find a stale login anywhere among joined errors.
+func (e *RefusedError) Is(target error) bool {
+	return target == errStaleLogin && e.Reason == "UNIDENTIFIED"
+}
+
+// mayPass reports whether the same request can succeed once the operator has caught up.
+func (e *RefusedError) mayPass() bool { return e.Is(errStaleLogin) || e.Reason == "STATE_FULL" }
 
 // refusal decodes a gRPC error. The reason is empty unless a member gave one.
 func refusal(err error) *RefusedError {

@@ -131,7 +131,11 @@ func (e lossError) Unwrap() error { return e.error }
 
 func (l *Lock) lose(reason error) {
 	if l.writable.Err() == nil {
-		l.end(l.lost(reason))
+		loss := l.lost(reason)
+		if around, ok := l.writable.Value(campaignAround{}).(*campaign); ok {
+			around.innerLoss.Store(&loss)
+		}
+		l.end(loss)
 	}
 }
 

@@ -1,6 +1,7 @@
 package ringfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -20,8 +21,12 @@ var (
 	errSessionClosed = errors.New("its session was closed")
 )
 
-// The cluster remembers the answers to this many writes of a session.
-const sequenceWindow = 64
+const (
+	// The cluster remembers the answers to this many writes of a session.
+	sequenceWindow = 64
+	// A waiter that hasn't taken its lock over after this many TTLs hangs, and loses its lease.
+	unusedGrantTTLs = 6
+)
 
 // A session is a lease. Each lock has its own, so closing it also defeats any late request for the
 // lock. Once its context has ended, a session never revives.
@@ -36,6 +41,9 @@ type session struct {
 
 	mu       sync.Mutex
 	deadline time.Time
+	// These are zero without a longest hold, and until the client learns of a grant.
+	maxHold time.Duration
+	granted time.Time
 	// No renewal extends the session beyond this time, unless it is zero.
 	holdEnd  time.Time
 	expiry   *time.Timer
@@ -102,11 +110,36 @@ func (s *session) extend(sent time.Time) {
 	}
 }
 
-// limit ends the session after this time, whatever the renewals say.
+// limit ends the session this long after its claim's grant, whatever the renewals say.
 func (s *session) limit(maxHold time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holdEnd = time.Now().Add(maxHold)
+	s.maxHold = maxHold
+}
+
+// noteGrant starts the hold of a claim whose waiter may hang, and never take the lock over.
+func (s *session) noteGrant() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.granted.IsZero() {
+		s.granted = time.Now()
+		patience := unusedGrantTTLs * s.ttl
+		s.holdEnd = s.granted.Add(min(cmp.Or(s.maxHold, patience), patience))
+		s.setDeadline(s.deadline)
+	}
+}
+
+// beginHold notes that the waiter has taken the lock over.
+func (s *session) beginHold() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.granted.IsZero() {
+		s.granted = time.Now()
+	}
+	s.holdEnd = time.Time{}
+	if s.maxHold != 0 {
+		s.holdEnd = s.granted.Add(s.maxHold)
+	}
 	s.setDeadline(s.deadline)
 }
 
@@ -317,6 +350,9 @@ func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 		} else if tokens[i] != 0 && renewal.Claims == pb.ClaimsReport_CLAIMS_REPORT_COMPLETE && !slices.Contains(renewal.HeldTokens, tokens[i]) {
 			s.end(errRevoked)
 		} else if plan := r.sessions[s]; plan != nil {
+			if len(renewal.HeldTokens) > 0 {
+				s.noteGrant()
+			}
 			s.extend(sent)
 			*plan = schedule{due: sent.Add(s.ttl / 3)}
 		}

@@ -1,0 +1,101 @@
+// These tests cover what ends a campaign, and what only ends a term.
+package ringfence_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"ringfence"
+	"ringfence/ringfencetest"
+)
+
+// A hook calls its function for each line of the log that has its words.
+type hook struct {
+	words string
+	call  func()
+}
+
+func (h hook) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), h.words) {
+		h.call()
+	}
+	return len(line), nil
+}
+
+func onLog(words string, call func()) ringfence.Option {
+	return ringfence.WithLogger(slog.New(slog.NewTextHandler(hook{words, call}, nil)))
+}
+
+func TestANestedLossThatLooksCancelledEndsOnlyTheTerm(t *testing.T) {
+	client, terms := ringfencetest.Start(t).Client(), 0
+	is(t, client.Election("boss").Lead(t.Context(), "me", func(ctx context.Context, _ *ringfence.Lock) error {
+		if terms++; terms == 2 {
+			return context.Canceled
+		}
+		inner := must(client.Lock(ctx, "job", long))
+		defer inner.Release()
+		inner.Expire()
+		return inner.Context().Err()
+	}, long), context.Canceled)
+	equal(t, terms, 2)
+}
+
+func TestTermsThatAreLostAtOnceFollowEachOtherWithAPause(t *testing.T) {
+	client, begun, terms := ringfencetest.Start(t).Client(), time.Now(), 0
+	is(t, client.Election("boss").Lead(t.Context(), "me", func(ctx context.Context, term *ringfence.Lock) error {
+		if terms++; terms == 3 {
+			return nil
+		}
+		return ringfence.FencePgx(ctx, term, &fakeTx{err: errors.New("ringfence: stale token")})
+	}, long), nil)
+	equal(t, time.Since(begun) >= time.Second, true)
+}
+
+func TestWorkThatReturnsAtOnceGetsAWarning(t *testing.T) {
+	var warnings int
+	client := ringfencetest.Start(t).Client(onLog("returned at once", func() { warnings++ }))
+	is(t, client.Election("boss").Lead(t.Context(), "me", func(context.Context, *ringfence.Lock) error { return nil }, long), nil)
+	equal(t, warnings, 1)
+}
+
+func TestAFailedLastSaveReachesTheCaller(t *testing.T) {
+	client := ringfencetest.Start(t).Client()
+	ctx, stop := context.WithCancel(t.Context())
+	is(t, client.Election("lost").Lead(ctx, "me", func(ctx context.Context, term *ringfence.Lock) error {
+		stop()
+		term.Expire()
+		return errorOf(term.KV().Put(context.WithoutCancel(ctx), "cursor", nil))
+	}, long), ringfence.ErrLockLost)
+
+	err := client.Election("closed").Lead(t.Context(), "me", func(ctx context.Context, _ *ringfence.Lock) error {
+		go client.Close()
+		<-ctx.Done()
+		return os.ErrPermission
+	}, long)
+	is(t, err, ringfence.ErrClosed)
+	is(t, err, os.ErrPermission)
+}
+
+func TestAWaiterThatHangsLosesTheLockThatItWasGranted(t *testing.T) {
+	server, hangs, wakes := ringfencetest.Start(t), make(chan bool), make(chan bool)
+	// The waiter is in the queue when it writes this warning.
+	client := server.Client(onLog("its own lock", func() {
+		close(hangs)
+		<-wakes
+	}))
+	defer close(wakes)
+	outer := must(client.Lock(t.Context(), "job", long))
+	ctx, cancel := context.WithCancel(context.WithoutCancel(outer.Context()))
+	defer cancel()
+	go client.Lock(ctx, "job", ringfence.WithTTL(time.Second), ringfence.WithMaxHold(time.Millisecond))
+	<-hangs
+	is(t, outer.Release(), nil)
+	patient, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	is(t, server.Client().WithLock(patient, "job", func(context.Context, *ringfence.Lock) error { return nil }, long), nil)
+}
