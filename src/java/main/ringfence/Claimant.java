@@ -58,16 +58,13 @@ final class Claimant {
     this.maxHold = maxHold;
   }
 
-  /**
-   * Waits for a term. Once the cluster has accepted the candidate, a refusal only delays it: its
-   * login may be renewed in a moment.
-   */
+  /** Waits for a term, through all refusals but a final one. */
   Lock campaign(Limit limit, Lock.Use use) throws InterruptedException {
     while (true) {
       try {
         return acquire(limit, limit, use).orElseThrow();
-      } catch (RingfenceException error) {
-        if (limit.isOver() || session == null) {
+      } catch (RingfenceException | IllegalArgumentException error) {
+        if (limit.isOver() || isFinal(error)) {
           throw error;
         }
         report(error);
@@ -90,8 +87,15 @@ final class Claimant {
     return refusal;
   }
 
-  boolean wasAccepted() {
-    return session != null;
+  /**
+   * Whether a refusal shows a mistake in the candidate's settings. It doesn't once the cluster has
+   * accepted the candidate, or if the operator only has to renew a login or make room.
+   */
+  boolean isFinal(RuntimeException error) {
+    boolean mayPass =
+        error instanceof RingfenceException own
+            && (own.isStaleLogin() || own.reason().equals("STATE_FULL"));
+    return session == null && !mayPass;
   }
 
   /** Returns nothing if others hold the lock until the deadline of {@code waiting}. */
@@ -133,7 +137,7 @@ final class Claimant {
                 waiting.and(session.ending), (route, limit) -> await(token, route, limit));
       }
       if (session.isAlive()) {
-        session.limit(maxHold);
+        session.beginHold();
         client.sessions.plan(session.nanosLeft());
         lock = new Lock(client, session, claim, history, use);
       } else {
@@ -181,6 +185,7 @@ final class Claimant {
         throw new RingfenceException(Kind.REFUSED, "locks need members of version 0.2.0 or later");
       }
       session = sessions.add(id, ttl, sent);
+      session.limit(maxHold);
       history = route.history();
       attempt = 0;
       refusal = null;

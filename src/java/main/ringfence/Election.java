@@ -6,12 +6,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.atomic.AtomicReference;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
-import ringfence.RingfenceException.Kind;
+import java.util.function.Predicate;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderRequest;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderResponse;
 import ringfence.v1.ElectionOuterClass.ElectionObserveRequest;
@@ -19,26 +14,44 @@ import ringfence.v1.LockOuterClass.LockDescribeRequest;
 
 /** Picks one leader among its candidates, in the order of their arrival. It is immutable. */
 public final class Election {
-  private static final Logger LOG = LoggerFactory.getLogger(Election.class);
-
   private final Calls calls;
   private final ByteString name;
   private final LockRequest request;
+  private final Predicate<? super Exception> keepsGoing;
 
-  Election(Calls calls, ByteString name, LockRequest request) {
+  Election(
+      Calls calls, ByteString name, LockRequest request, Predicate<? super Exception> keepsGoing) {
     this.calls = calls;
     this.name = name;
     this.request = request;
+    this.keepsGoing = keepsGoing;
   }
 
   /** Sets how long this candidate's leadership outlives its death; by default 10 seconds. */
   public Election withTtl(Duration ttl) {
-    return new Election(calls, name, request.withTtl(ttl));
+    return new Election(calls, name, request.withTtl(ttl), keepsGoing);
   }
 
   /** Ends each term this long after it began; see {@link LockRequest#withMaxHold}. */
   public Election withMaxHold(Duration limit) {
-    return new Election(calls, name, request.withMaxHold(limit));
+    return new Election(calls, name, request.withMaxHold(limit), keepsGoing);
+  }
+
+  /**
+   * Goes on after any exception of the work. The candidate logs it, resigns, and campaigns again
+   * after a pause that grows from 0.5 to 5 seconds. An interrupt or an {@link Error} still ends the
+   * campaign. A latch runs no work, and always goes on.
+   */
+  public Election keepGoing() {
+    return keepGoingIf(error -> true);
+  }
+
+  /**
+   * Like {@link #keepGoing}, but asks about each exception that would end the campaign. The
+   * candidate has resigned by then. If the answer is false, the campaign throws the exception.
+   */
+  public Election keepGoingIf(Predicate<? super Exception> decide) {
+    return new Election(calls, name, request, Objects.requireNonNull(decide, "decide"));
   }
 
   /** Returns a candidate that campaigns in the background once it is started. */
@@ -46,63 +59,25 @@ public final class Election {
     return new LeaderLatch(calls, this, request.withValue(id).claimant(), id);
   }
 
+  /** Returns a candidate that works like {@link #lead}, with a state and a graceful stop. */
+  public Campaign campaign(String id) {
+    return new Campaign(calls, request.withValue(id).claimant(), keepsGoing);
+  }
+
   /**
    * Campaigns, and runs the work in this thread in each term. After a loss it waits for the work to
    * return, logs its exception, and campaigns again, through any outage. If the work returns or
-   * throws while it still leads, this method resigns and does the same. But {@code UNAVAILABLE},
-   * {@code UNKNOWN_OUTCOME} and {@code LOCK_LOST}, as from a nested lock, end only the term, unless
-   * the same lock's loss has ended the term before.
+   * throws while it still leads, this method resigns and does the same, unless {@link #keepGoing}
+   * is set and the work throws. {@code UNAVAILABLE}, {@code UNKNOWN_OUTCOME}, a refused login and
+   * {@code LOCK_LOST}, as from a nested lock, always end only the term, unless the same lock's loss
+   * has ended the term before.
    *
-   * @throws RingfenceException if the client closes, or the cluster refuses the candidate's first
-   *     claim. Later refusals are logged, and the campaign goes on
+   * @throws RingfenceException if the client closes; if the work then fails, that is the cause.
+   *     Also if the cluster refuses the candidate's first claim, except for a stale login or a full
+   *     cluster. Later refusals are logged, and the campaign goes on
    */
   public <E extends Exception> void lead(String id, Work<E> work) throws E, InterruptedException {
-    Objects.requireNonNull(work, "work");
-    Claimant claimant = request.withValue(id).claimant();
-    var setback = new AtomicReference<Throwable>();
-    while (true) {
-      Lock term = claimant.campaign(Limit.until(calls.open), Lock.Use.SCOPED);
-      Throwable earlier = setback.getAndSet(null);
-      LockLostException loss = term.<E>run(held -> setback.set(serve(held, work, earlier)));
-      if (loss == null && setback.get() == null) {
-        return;
-      }
-      if (!calls.open.isOver()) {
-        LOG.warn("a term of leadership ended", loss == null ? setback.get() : loss);
-      }
-      if (loss == null) {
-        // The work may fail at once in each term.
-        Limit.of(Claimant.REFUSAL_PAUSE, calls.open).sleep();
-      }
-    }
-  }
-
-  /** Runs the work, and returns the outage or the inner loss that has ended it, or null. */
-  private static <E extends Exception> Throwable serve(Lock term, Work<E> work, Throwable earlier)
-      throws E, InterruptedException {
-    try {
-      work.run(term);
-      return null;
-    } catch (Exception error) {
-      Throwable cause = error;
-      while (cause instanceof ExecutionException || cause instanceof CompletionException) {
-        cause = cause.getCause();
-      }
-      // A failed clean-up may have replaced the InterruptedException that stops the service.
-      if (term.isLost() || !isSetback(cause, earlier) || Interrupter.innermost().wasCancelled()) {
-        throw error;
-      }
-      return cause;
-    }
-  }
-
-  private static boolean isSetback(Throwable error, Throwable earlier) {
-    if (error instanceof LockLostException loss && earlier instanceof LockLostException last) {
-      // No new term brings back a lock that was taken outside the campaign.
-      return loss.session != last.session;
-    }
-    return error instanceof RingfenceException own
-        && List.of(Kind.UNAVAILABLE, Kind.UNKNOWN_OUTCOME, Kind.LOCK_LOST).contains(own.kind());
+    campaign(id).run(work);
   }
 
   /** Returns the current leader, if there is one. */

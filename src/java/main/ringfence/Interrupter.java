@@ -54,7 +54,7 @@ final class Interrupter implements Runnable {
   void start() throws InterruptedException {
     INNERMOST.set(this);
     foreignBefore = source.countForeign();
-    lock.ending.add(this);
+    lock.whenTold(this);
     check();
   }
 

@@ -35,6 +35,7 @@ public final class LeaderLatch implements AutoCloseable {
   private final String id;
   private final List<Subscriber> subscribers = new CopyOnWriteArrayList<>();
   private final AtomicBoolean isStarted = new AtomicBoolean();
+  private final Pauses pauses = new Pauses();
   private final Ending ending = new Ending();
   private final CompletableFuture<Void> resigned = new CompletableFuture<>();
   private volatile Ending changed = new Ending();
@@ -71,7 +72,8 @@ public final class LeaderLatch implements AutoCloseable {
    * Waits until this candidate leads, and returns the term.
    *
    * @throws RingfenceException if the latch or its client closes, or if the cluster has refused all
-   *     of its claims so far. The latch keeps trying after a refusal
+   *     of its claims so far, except for a stale login or a full cluster. The latch keeps trying
+   *     after a refusal
    */
   public Lock await() throws InterruptedException {
     Limit limit = Limit.until(ending, calls.open);
@@ -92,7 +94,7 @@ public final class LeaderLatch implements AutoCloseable {
       Ending change = changed;
       Optional<Lock> current = getTerm();
       RuntimeException refusal = claimant.refusal();
-      if (refusal != null && !claimant.wasAccepted() && getState() != State.CLOSED) {
+      if (refusal != null && claimant.isFinal(refusal) && getState() != State.CLOSED) {
         throw refusal;
       }
       if (current.isPresent() || limit.isOver()) {
@@ -174,7 +176,8 @@ public final class LeaderLatch implements AutoCloseable {
           failure = null;
         } else {
           term = claimant.campaign(limit, Lock.Use.MANUAL);
-          serve(term);
+          Duration length = serve(term);
+          limit.atMost(pauses.after(length, false)).sleep();
         }
       } catch (Throwable error) {
         // The heap may be full, so this allocates nothing.
@@ -204,12 +207,16 @@ public final class LeaderLatch implements AutoCloseable {
     change.end("the latch has news");
   }
 
-  private void serve(Lock lock) {
+  /** Returns the term's length. */
+  private Duration serve(Lock lock) {
+    final long begun = System.nanoTime();
     announce();
     isToldToLead = true;
     tell(lock, LeaderLatchListener::isLeader);
     Limit.until(ending, lock.ending).awaitUninterruptibly(resigned);
+    Duration length = Duration.ofNanos(System.nanoTime() - begun);
     resign(lock);
+    return length;
   }
 
   private void resign(Lock lock) {

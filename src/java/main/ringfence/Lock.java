@@ -14,6 +14,7 @@ import ringfence.v1.Common.Claim;
 public final class Lock implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Lock.class);
   private static final String RELEASED = "the program has released it";
+  private static final String HANDED_OVER = "its campaign was closed";
 
   /** Whether the client knows when the work ends, as it does with a {@link Work}. */
   enum Use {
@@ -33,6 +34,7 @@ public final class Lock implements AutoCloseable {
   private final Runnable onClientClose = this::clientCloses;
   private final AtomicBoolean isFinished = new AtomicBoolean();
   private final AtomicBoolean isClosed = new AtomicBoolean();
+  private volatile boolean wasReleasedInTime;
 
   Lock(Ringfence client, Session session, Claim claim, Route.History history, Use use) {
     this.client = client;
@@ -74,9 +76,10 @@ public final class Lock implements AutoCloseable {
   /** Calls the listener on another thread if the lock is lost, or has been. */
   public void onLost(Consumer<LockLostException> listener) {
     Objects.requireNonNull(listener, "listener");
-    ending.add(
+    var isCalled = new AtomicBoolean();
+    whenTold(
         () -> {
-          if (isLost()) {
+          if (isLost() && !isCalled.getAndSet(true)) {
             client.callbacks.execute(() -> listener.accept(loss()));
           }
         });
@@ -121,7 +124,20 @@ public final class Lock implements AutoCloseable {
   }
 
   LockLostException loss() {
-    return new LockLostException(this, ending.cause());
+    return new LockLostException(this, cause());
+  }
+
+  /** Says why the work must stop. A loss during a hand-over replaces the hand-over. */
+  private String cause() {
+    boolean isLostLate =
+        HANDED_OVER.equals(ending.cause()) && !session.isAlive() && !wasReleasedInTime;
+    return isLostLate ? session.ending.cause() : ending.cause();
+  }
+
+  /** Runs the listener when the work is told to stop, and again when the lease ends. */
+  void whenTold(Runnable listener) {
+    ending.add(listener);
+    session.ending.add(listener);
   }
 
   /** Like {@link #check}, but passes during a clean stop, while the claim is still there. */
@@ -132,7 +148,7 @@ public final class Lock implements AutoCloseable {
   }
 
   boolean isLost() {
-    return !isHeld() && !RELEASED.equals(ending.cause());
+    return !isHeld() && !RELEASED.equals(cause()) && !HANDED_OVER.equals(cause());
   }
 
   /** Notes that the cluster no longer has the claim. */
@@ -147,6 +163,13 @@ public final class Lock implements AutoCloseable {
     }
   }
 
+  /** Like {@link #retire}, but a later loss still interrupts the work and counts as one. */
+  void handOver() {
+    if (isHeld()) {
+      ending.end(HANDED_OVER);
+    }
+  }
+
   /** Like {@link #close}, but returns the loss, or null. */
   LockLostException release() {
     if (isClosed.getAndSet(true)) {
@@ -155,10 +178,11 @@ public final class Lock implements AutoCloseable {
     CompletableFuture<Boolean> wasEmpty;
     try {
       retire();
+      wasReleasedInTime = session.isAlive();
     } finally {
       wasEmpty = finish(true);
     }
-    if (!Session.LEASE_OVER.equals(ending.cause())
+    if (!Session.LEASE_OVER.equals(cause())
         && !Limit.of(client.calls.timeout).awaitUninterruptibly(wasEmpty)) {
       LOG.warn("the released lock {} may stay until its TTL: the cluster doesn't answer", name());
     }

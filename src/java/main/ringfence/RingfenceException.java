@@ -45,6 +45,11 @@ public class RingfenceException extends RuntimeException {
     return reason;
   }
 
+  /** Whether the token has expired, or its user's password has changed. */
+  boolean isStaleLogin() {
+    return reason.equals("UNIDENTIFIED");
+  }
+
   boolean isSessionGone() {
     return Failure.SESSION_GONE.contains(reason);
   }

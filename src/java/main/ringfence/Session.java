@@ -24,6 +24,9 @@ final class Session {
   /** The cluster remembers the answers to this many writes of a session. */
   private static final int SEQUENCE_WINDOW = 64;
 
+  /** A waiter that hasn't taken its lock over after this many TTLs hangs, and loses its lease. */
+  private static final int UNUSED_GRANT_TTLS = 6;
+
   /** A time on two clocks, because the monotonic one stops while the machine is suspended. */
   record Moment(long nanos, long wallMillis) {
     static Moment now() {
@@ -51,7 +54,8 @@ final class Session {
 
   volatile boolean isAbandoned;
   private volatile Moment granted;
-  private long maxHoldNanos;
+  private volatile boolean isUsed;
+  private volatile long maxHoldNanos = Long.MAX_VALUE;
   private final TreeMap<Long, CompletableFuture<Void>> openWrites = new TreeMap<>();
   private long sequence;
 
@@ -62,10 +66,22 @@ final class Session {
     asked = sent.nanos;
   }
 
-  /** Ends the session after this time, whatever the renewals say. */
+  /** Ends the session this long after its claim's grant, whatever the renewals say. */
   void limit(Duration maxHold) {
     maxHoldNanos = TimeUnit.NANOSECONDS.convert(maxHold);
-    granted = Moment.now();
+  }
+
+  /** Starts the hold of a claim whose waiter may hang, and never take the lock over. */
+  synchronized void noteGrant() {
+    if (granted == null) {
+      granted = Moment.now();
+    }
+  }
+
+  /** Notes that the waiter has taken the lock over. */
+  void beginHold() {
+    isUsed = true;
+    noteGrant();
   }
 
   long nanosLeft() {
@@ -78,7 +94,11 @@ final class Session {
   }
 
   private long holdLeft() {
-    return granted == null ? Long.MAX_VALUE : maxHoldNanos - granted.nanosAgo();
+    if (granted == null) {
+      return Long.MAX_VALUE;
+    }
+    long patience = isUsed ? Long.MAX_VALUE : UNUSED_GRANT_TTLS * ttlNanos;
+    return Math.min(maxHoldNanos, patience) - granted.nanosAgo();
   }
 
   /** Reads the clock. */

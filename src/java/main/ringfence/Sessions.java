@@ -147,6 +147,9 @@ final class Sessions {
                 && !news.getHeldTokensList().contains(tokens[i])) {
               batch.get(i).ending.end(Session.REVOKED);
             } else {
+              if (news.getHeldTokensCount() > 0) {
+                batch.get(i).noteGrant();
+              }
               batch.get(i).extend(sent.get());
             }
           }

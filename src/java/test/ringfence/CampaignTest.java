@@ -1,0 +1,208 @@
+package ringfence;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
+import ringfence.testing.RingfenceExtension;
+import ringfence.testing.TestServer;
+
+/** Covers what ends a campaign, and what only ends a term. */
+@ExtendWith(RingfenceExtension.class)
+@Timeout(300)
+class CampaignTest {
+  private static final Duration LONG = Duration.ofHours(1);
+
+  private final PrintStream log = System.err;
+
+  @AfterEach
+  void restoreLog() {
+    System.setErr(log);
+  }
+
+  /** Runs the action in each thread that logs these words. */
+  private void onLog(String words, Runnable action) {
+    System.setErr(
+        new PrintStream(log, true) {
+          @Override
+          public void println(String line) {
+            if (line.contains(words)) {
+              action.run();
+            }
+            super.println(line);
+          }
+        });
+  }
+
+  /** Does to a lease what a long pause does, before any timer has noticed. */
+  private static void expire(Lock lock) {
+    lock.session.renewed = new Session.Moment(0, 0);
+  }
+
+  private static Election boss(Ringfence client) {
+    return client.election("boss").withTtl(LONG);
+  }
+
+  @Test
+  void termsThatAreLostAtOnceFollowEachOtherWithPauses(Ringfence client) throws Exception {
+    long begun = System.nanoTime();
+    var terms = new AtomicInteger();
+    Work<RuntimeException> work =
+        term -> {
+          if (terms.incrementAndGet() < 3) {
+            expire(term);
+          }
+        };
+    boss(client).lead("me", work);
+    assertTrue(System.nanoTime() - begun >= 1_000_000_000);
+  }
+
+  @Test
+  void latchPausesBetweenTerms(Ringfence client) throws Exception {
+    try (var latch = boss(client).latch("me")) {
+      latch.start();
+      latch.await();
+      final long begun = System.nanoTime();
+      for (int term = 0; term < 3; term++) {
+        latch.await().close();
+      }
+      latch.await();
+      assertTrue(System.nanoTime() - begun >= 1_000_000_000);
+    }
+  }
+
+  @Test
+  void workThatReturnsAtOnceGetsWarning(Ringfence client) throws Exception {
+    var warnings = new AtomicInteger();
+    onLog("returned at once", warnings::incrementAndGet);
+    boss(client).lead("me", term -> {});
+    assertEquals(1, warnings.get());
+  }
+
+  @Test
+  void closedClientKeepsTheErrorOfTheLastSave(Ringfence client) {
+    var failure = new IOException("a test");
+    Work<IOException> work =
+        term -> {
+          new Thread(client::close).start();
+          assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+          throw failure;
+        };
+    var closed = assertThrows(RingfenceException.class, () -> boss(client).lead("me", work));
+    assertEquals(RingfenceException.Kind.CLOSED, closed.kind());
+    assertSame(failure, closed.getCause());
+  }
+
+  @Test
+  void hungWaiterLosesTheLockThatItWasGranted(TestServer server, Ringfence client)
+      throws Exception {
+    var isFree = new CompletableFuture<Boolean>();
+    LockRequest job = client.lock("job").withTtl(LONG);
+    LockRequest limited = job.withTtl(Duration.ofSeconds(1)).withMaxHold(Duration.ofMillis(1));
+    LockRequest rival = server.client().lock("job").withTtl(LONG);
+    job.run(
+        outer -> {
+          // The waiter is in the queue when it writes this warning.
+          onLog(
+              "its own lock",
+              () -> {
+                outer.close();
+                isFree.complete(getsLock(rival));
+              });
+          limited.acquire().release();
+        });
+    assertTrue(isFree.get());
+  }
+
+  private static boolean getsLock(LockRequest request) {
+    try {
+      Optional<Lock> lock = request.tryAcquire(Duration.ofMinutes(1));
+      lock.ifPresent(Lock::close);
+      return lock.isPresent();
+    } catch (InterruptedException interrupt) {
+      return false;
+    }
+  }
+
+  @Test
+  void pausesGrowToTheirLimitAndStartAgain() {
+    var pauses = new Pauses();
+    assertEquals(
+        List.of(500L, 1000L, 2000L, 4000L, 5000L, 5000L),
+        Stream.generate(() -> pauses.after(Duration.ZERO, true).toMillis()).limit(6).toList());
+    assertEquals(500, pauses.after(LONG, true).toMillis());
+    assertEquals(100, pauses.after(LONG, false).toMillis());
+  }
+
+  @Test
+  void wrappedInterruptEndsCampaignThatKeepsGoing(Ringfence client) {
+    var terms = new AtomicInteger();
+    Work<IOException> work =
+        term -> {
+          assertEquals(1, terms.incrementAndGet());
+          throw new IOException(new InterruptedException());
+        };
+    assertThrows(IOException.class, () -> boss(client).keepGoing().lead("me", work));
+  }
+
+  @Test
+  void campaignShowsItsLastErrorAndClosesAfterTheLastSave(Ringfence client) throws Exception {
+    var failure = new IOException("a test");
+    Campaign campaign = boss(client).keepGoing().campaign("me");
+    assertEquals(Campaign.State.WAITING, campaign.state());
+    campaign.run(
+        term -> {
+          assertEquals(Campaign.State.LEADING, campaign.state());
+          assertSame(failure, campaign.lastError().orElseThrow(() -> failure));
+          campaign.close();
+          assertEquals(Campaign.State.STOPPING, campaign.state());
+          term.kv().put("cursor", "saved");
+          term.check();
+        });
+    assertEquals(Campaign.State.ENDED, campaign.state());
+    assertTrue(client.kv().get("cursor").isPresent());
+  }
+
+  @Test
+  void lossAfterCloseInterruptsTheWorkAndIsThrown(Ringfence client) {
+    Campaign campaign = boss(client).keepGoing().campaign("me");
+    Work<RuntimeException> work =
+        term -> {
+          campaign.close();
+          Calls.daemon("test", term::revoke).start();
+          Thread.sleep(LONG.toMillis());
+        };
+    var loss = assertThrows(LockLostException.class, () -> campaign.run(work));
+    assertTrue(loss.getMessage().contains("by force"), loss.getMessage());
+    assertFalse(Thread.interrupted());
+  }
+
+  @Test
+  void workThatOutlivesItsTermIsHung(Ringfence client) {
+    Campaign campaign = boss(client).withTtl(Duration.ofSeconds(2)).campaign("me");
+    Work<RuntimeException> work =
+        term -> {
+          expire(term);
+          while (campaign.state() == Campaign.State.STOPPING) {
+            Limit.of(Duration.ofMillis(10)).awaitUninterruptibly(new CompletableFuture<>());
+          }
+          assertEquals(Campaign.State.HUNG, campaign.state());
+          campaign.close();
+        };
+    assertThrows(LockLostException.class, () -> campaign.run(work));
+  }
+}
