@@ -4,6 +4,9 @@
 {{- $name := include "ringfence.name" . }}
 {{- $ports := include "ringfence.ports" . | fromJson }}
 {{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
+{{- $pause := kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int }}
+{{- /* Before 1.34, Kubernetes ignores minReadySeconds for parallel pods. There a member waits itself. */}}
+{{- $ownPause := semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary $pause 0 }}
 {{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -16,7 +19,7 @@ spec:
   podManagementPolicy: Parallel
   # A new pod has a new address, and name caches keep the former one for up to 30 s. A roll stops
   # the next member only when all can reach this one again.
-  minReadySeconds: {{ kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int }}
+  minReadySeconds: {{ $pause }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:
@@ -27,7 +30,7 @@ spec:
       {{- end }}
     spec:
       # Covers the pause before the stop, and the server's own 5 s.
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: {{ add 30 $ownPause }}
       {{- include "ringfence.pod" . | nindent 6 }}
       {{- if .Values.oneMemberPerNode }}
       affinity:
@@ -75,7 +78,7 @@ spec:
               exec ringfenced
           lifecycle:
             # Meanwhile all nodes learn that no new connections go here.
-            preStop: {exec: {command: [sleep, "5"]}}
+            preStop: {exec: {command: [sleep, "{{ max 5 $ownPause }}"]}}
           env: &settings
             {{- include "ringfence.clusterVariables" . | nindent 12 }}
             # With "true", the first pod waits for a backup while its data directory is empty.

@@ -105,6 +105,10 @@ class Values(Case):
         for value, seconds in (("null", 35), ("0", 0), ("65", 65)):
             rendered = run(*template(), f"--set=minReadySeconds={value}")
             self.assertIn(f"minReadySeconds: {seconds}\n", rendered)
+        for version, pause, grace in (("v1.33.5-eks-1", 35, 65), ("v1.34.0-gke.1", 5, 30)):
+            rendered = run(*template(), "--kube-version", version)
+            self.assertIn(f'[sleep, "{pause}"]', rendered)
+            self.assertIn(f"terminationGracePeriodSeconds: {grace}\n", rendered)
 
     def test_each_installation_has_its_own_cluster_name(self) -> None:
         def names(release: str, *options: str) -> set[str]:
