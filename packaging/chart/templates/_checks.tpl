@@ -54,7 +54,7 @@
 {{/* With other names, Helm would delete the cluster, and found an empty one on new volumes. */}}
 {{- define "ringfence.checkName" -}}
 {{- $name := include "ringfence.name" . }}
-{{- if and .Release.IsUpgrade (not (lookup "v1" "Service" .Release.Namespace $name)) (ne (int .Values.forceRevision) .Release.Revision) }}
+{{- if and .Release.IsUpgrade (not (include "ringfence.installedCluster" .)) (ne (int .Values.forceRevision) .Release.Revision) }}
 {{- range (lookup "v1" "Service" .Release.Namespace "").items }}
 {{- $notes := .metadata.annotations | default dict }}
 {{- /* A parent chart may have several installations, each under its alias. */}}
