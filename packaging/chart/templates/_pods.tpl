@@ -31,6 +31,7 @@ waits for the old ones.
 {{- with include "ringfence.pods" . | fromJson }}{{ if lt .ready .majority }}true{{ end }}{{ end }}
 {{- end }}
 
+{{/* kubectl can wait for ever if a new pod of the same name comes quickly. */}}
 {{- define "ringfence.deletePods" -}}
-kubectl --namespace {{ .Release.Namespace }} delete pods -l app={{ include "ringfence.name" . }}
+kubectl --namespace {{ .Release.Namespace }} delete pods -l app={{ include "ringfence.name" . }} --wait=false
 {{- end }}

@@ -191,8 +191,10 @@ secrets() {
     expect_outage
     start_witness
     follow tls
+    before=$(uid pod/ringfence-0)
     upgrade --set tls.peerSecret=ringfence-tls
     quote tls "delete pods"
+    eventually is_replaced ringfence-0 "$before"
     await_members
 
     echo 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="b"; };' >jaas.conf
@@ -217,7 +219,7 @@ failed-first-install() {
     revision=${BASH_REMATCH[1]}
     advice=${BASH_REMATCH[2]}
     upgrade --set "image=$IMAGE,forceRevision=$revision" | grep -F "$advice"
-    same "the advice" "$advice" "kubectl --namespace $NAMESPACE delete pods -l app=ringfence"
+    same "the advice" "$advice" "kubectl --namespace $NAMESPACE delete pods -l app=ringfence --wait=false"
     quote upgrading "delete pods"
     await_members
     eventually roles_are_on
