@@ -4,8 +4,17 @@
 set -eEo pipefail
 exec 3>&1
 trap 'echo "failed: $BASH_COMMAND" >&3' ERR
-trap 'code=$?; set +e; trap - ERR; ((code == 0)) || describe; clean_up >/dev/null 2>&1; exit $code' EXIT
+trap finish EXIT
 trap 'exit 143' TERM
+
+finish() {
+    local code=$?
+    set +e
+    trap - ERR
+    ((code == 0)) || describe
+    clean_up >/dev/null 2>&1
+    exit "$code"
+}
 
 fail() {
     echo "failed: $*" >&3

@@ -12,7 +12,7 @@ docker() {
 own_containers() { docker ps --all --quiet --filter "label=trial=$COMPOSE_PROJECT_NAME"; }
 
 clean_up() {
-    own_containers | xargs -r docker rm --force --volumes
+    for each in $(own_containers); do docker rm --force --volumes "$each"; done
     docker compose --file cluster/compose/compose.yaml down --volumes --timeout 0
 }
 
