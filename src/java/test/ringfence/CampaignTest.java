@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.io.PrintStream;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -59,16 +60,16 @@ class CampaignTest {
 
   @Test
   void termsThatAreLostAtOnceFollowEachOtherWithPauses(Ringfence client) throws Exception {
-    long begun = System.nanoTime();
-    var terms = new AtomicInteger();
+    var begun = new ArrayList<Long>();
     Work<RuntimeException> work =
         term -> {
-          if (terms.incrementAndGet() < 3) {
+          begun.add(System.nanoTime());
+          if (begun.size() < 3) {
             expire(term);
           }
         };
     boss(client).lead("me", work);
-    assertTrue(System.nanoTime() - begun >= 1_000_000_000);
+    assertTrue(begun.get(2) - begun.get(0) >= 1_000_000_000);
   }
 
   @Test
@@ -112,7 +113,7 @@ class CampaignTest {
       throws Exception {
     var isFree = new CompletableFuture<Boolean>();
     LockRequest job = client.lock("job").withTtl(LONG);
-    LockRequest limited = job.withTtl(Duration.ofSeconds(1)).withMaxHold(Duration.ofMillis(1));
+    LockRequest limited = job.withTtl(Duration.ofSeconds(3)).withMaxHold(Duration.ofMillis(1));
     LockRequest rival = server.client().lock("job").withTtl(LONG);
     job.run(
         outer -> {
