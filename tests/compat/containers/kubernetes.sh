@@ -26,13 +26,14 @@ upgrade-from-last-release() {
     add_user
     start_witness
     before="$(status cluster_id) $(volumes) $(objects)"
+    cluster=$(kubectl get service ringfence -o 'jsonpath={.metadata.annotations.ringfence/cluster}')
 
     follow upgrading 1
     same "the images" "$(kubectl get pods -l app=ringfence -o 'jsonpath={..containers[*].image}')" \
         "$IMAGE $IMAGE $IMAGE"
     same "the cluster and its objects" "$(status cluster_id) $(volumes) $(objects)" "$before"
     roles_are_on
-    back_up kubernetes
+    back_up "$cluster"
     refuses "only a restore renames" upgrade --set cluster=another
     refuses "Set fullnameOverride=ringfence" upgrade --set fullnameOverride=another
     quote upgrading "cluster members"
@@ -91,8 +92,8 @@ restore-and-reinstall() {
 
 # Applying a manifest is also what Argo CD does: nothing looks the installed name up.
 manifest-of-last-release() {
-    command helm template ringfence "$LAST_CHART" --set image=ringfence | fit_manifest "$LAST_IMAGE" |
-        kubectl apply -f -
+    command helm template ringfence "$LAST_CHART" --set image=ringfence,cluster=kubernetes |
+        fit_manifest "$LAST_IMAGE" | kubectl apply -f -
     await_members
     start_witness
     fit_manifest "$IMAGE" <cluster/kubernetes/ringfence.yaml >fitted.yaml
@@ -175,7 +176,7 @@ lost-pods() {
 volumes-of-last-release() {
     follow kubernetes 2
     use_backups
-    helm install ringfence "$LAST_CHART" --set "image=$LAST_IMAGE" --wait
+    helm install ringfence "$LAST_CHART" --set "image=$LAST_IMAGE,cluster=kubernetes" --wait
     expect_outage
     start_witness
     helm uninstall ringfence --cascade foreground --wait
@@ -183,6 +184,7 @@ volumes-of-last-release() {
     follow kubernetes 1
     await_members
     same "the cluster" "$(status cluster_id ringfence-2)" "$former_id"
+    kubectl get pods
     back_up kubernetes
 }
 

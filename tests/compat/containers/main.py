@@ -22,8 +22,8 @@ from testbed.manual import Scenario, fill, read_sections
 HERE = Path(__file__).resolve().parent
 # In the prose, a command that names none of our objects is only mentioned.
 COMMAND = r"(?:kubectl|helm) [^`]*ringfence[^`]*|(?:admin|upgrade|docker) [^`]+"
-# Ten rolls take about 20 minutes.
-PATIENCE_S = 3600
+# Ten rolls take about 35 minutes.
+PATIENCE_S = 5400
 # A trial that is told to end has this long to describe and delete its objects.
 CLEAN_UP_S = 20
 
