@@ -64,10 +64,10 @@ def operate(stage: Stage, members: Members, command: list[str]) -> None:
         return [run for log in logs for run in re.findall(r"finished daily/\S+", log.read_text())]
 
     # Both jobs fail until their file exists.
-    until_health(LEADER, STANDBY)
     until("each worker has failed", lambda: all("prices.csv" in log.read_text() for log in logs))
     same("the runs without the file", runs(), [])
     until_published("first prices")
+    until_health(LEADER, STANDBY)
     until("the daily job has run", lambda: '"done ' in members.cli("kv", "list", "daily/"))
 
     members.stop()
