@@ -1,7 +1,7 @@
 # docs/kubernetes.md explains how to install, resize and restore.
 
 # All objects' names begin with this NAME, by default the release's. It can't change after the
-# install. Set it if the chart is a dependency, whose parent may also use `enabled` as its condition.
+# install. Set it if the chart is a dependency, whose parent may use `enabled` as its condition.
 fullnameOverride: ""
 
 # The cluster's name, which no other installation may have. By default an installed cluster keeps

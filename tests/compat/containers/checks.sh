@@ -46,8 +46,8 @@ eventually() {
 
 outage=forbidden
 ttl=20s
-# A trial calls this before it starts the witness, if the manual announces an outage. Then writes may
-# fail, and the lock must outlast a slow machine.
+# A trial calls this before it starts the witness, if the manual announces an outage. Then writes
+# may fail, and the lock must outlast a slow machine.
 # shellcheck disable=SC2034
 expect_outage() { outage=announced ttl=20m; }
 
