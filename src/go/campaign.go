@@ -28,7 +28,7 @@ func WithKeepGoing() LockOption { return WithKeepGoingIf(func(error) bool { retu
 // WithKeepGoingIf is like [WithKeepGoing], but asks about each error that would end the campaign.
 // The candidate has resigned by then. If decide returns false, [Election.Lead] returns the error.
 func WithKeepGoingIf(decide func(error) bool) LockOption {
-	return func(c *claim) { c.keepsGoing = decide }
+	return func(c *claim) { c.keepsGoing = &decide }
 }
 
 // Lead campaigns, and runs work in each term. The work's context ends when the term does. After a
@@ -47,7 +47,10 @@ func WithKeepGoingIf(decide func(error) bool) LockOption {
 func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Lock) error, options ...LockOption) (err error) {
 	c := &campaign{wanted: e.client.newClaim(e.name, options)}
 	c.wanted.value, c.wanted.isScoped = value, true
-	c.keepsGoing, c.status = c.wanted.keepsGoing, cmp.Or(c.wanted.status, &CampaignStatus{})
+	c.status = cmp.Or(c.wanted.status, &CampaignStatus{})
+	if c.wanted.keepsGoing != nil {
+		c.keepsGoing = *c.wanted.keepsGoing
+	}
 	c.wanted.keepsGoing, c.wanted.status = nil, nil
 	c.status.begin()
 	defer func() { c.status.end(err) }()

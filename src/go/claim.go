@@ -62,8 +62,8 @@ type claim struct {
 	onlyIfFree  bool
 	// A function runs under the lock, so the client knows when the work ends.
 	isScoped bool
-	// Lead takes these two out before it claims.
-	keepsGoing func(error) bool
+	// Lead takes these two out before it claims. The pointer keeps a claim comparable, as released.
+	keepsGoing *func(error) bool
 	status     *CampaignStatus
 
 	session    *session
