@@ -150,6 +150,8 @@ impl Claimant {
         let plan = request.client.write("try to acquire", Safety::Idempotent);
         let (plan, dispatcher) =
             (plan.about(session.id(), 0).within(request.left(*began)), request.client.dispatcher());
+        // A claim that the session has just given up would make the lock look held.
+        Box::pin(session.flush_releases(plan.deadline)).await;
         if request.is_set() {
             let ask = |attempt: u32| v1::LockAcquireAllRequest {
                 attempt: self.attempt(attempt.into()),
@@ -222,7 +224,7 @@ impl Claimant {
     /// Returns guards that withdraw the claims when dropped. The list is empty if the lock has its
     /// own session, because closing that session deletes the claims.
     fn withdrawals(&self) -> Vec<CleanupGuard> {
-        let withdrawal = |name| self.request.client.clean_up_later(self.session.withdrawal(name, &self.suffix));
+        let withdrawal = |name| self.session.release_later(self.session.withdrawal(name, &self.suffix));
         self.request.locks.iter().filter(|_| !self.own).map(|(name, _)| withdrawal(name)).collect()
     }
 

@@ -6,7 +6,10 @@
 //! block its lock for a whole TTL after the outage.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -76,11 +79,18 @@ pub(crate) enum Cleanup {
 pub(crate) struct CleanupGuard {
     queue: UnboundedSender<Cleanup>,
     cleanup: Option<Cleanup>,
+    counter: Option<Arc<AtomicU64>>,
 }
 
 impl CleanupGuard {
     pub(crate) fn new(queue: UnboundedSender<Cleanup>, cleanup: Cleanup) -> Self {
-        Self { queue, cleanup: Some(cleanup) }
+        Self { queue, cleanup: Some(cleanup), counter: None }
+    }
+
+    /// Makes the guard raise `counter` once it has queued its cleanup.
+    pub(super) fn counted(mut self, counter: Arc<AtomicU64>) -> Self {
+        self.counter = Some(counter);
+        self
     }
 
     pub(crate) fn disarm(&mut self) {
@@ -93,6 +103,9 @@ impl Drop for CleanupGuard {
         if let Some(cleanup) = self.cleanup.take() {
             // Sending fails only if the cleanup task's runtime is gone.
             let _ = self.queue.send(cleanup);
+            if let Some(counter) = &self.counter {
+                counter.fetch_add(1, Ordering::Release);
+            }
         }
     }
 }

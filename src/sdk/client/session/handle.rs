@@ -10,10 +10,13 @@ use std::{
 
 use bytes::Bytes;
 use ringfence_proto::v1;
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit, oneshot},
+    time::{Instant, timeout},
+};
 
 use super::{
-    cleanup::Cleanup,
+    cleanup::{Cleanup, CleanupGuard},
     client::Client,
     commands::RenewerCommand,
     lease::{Lease, Loss},
@@ -87,6 +90,10 @@ struct Inner {
     writes: Semaphore,
     /// The close request was sent or queued, or the session was left to expire.
     closed: AtomicBool,
+    /// How many releases of the session's claims were left to the background.
+    releases_queued: Arc<AtomicU64>,
+    /// How many of those are known to have been sent.
+    releases_flushed: AtomicU64,
 }
 
 impl Client {
@@ -126,6 +133,8 @@ impl Client {
                 last_write: AtomicU64::new(0),
                 writes: Semaphore::new(WRITES_IN_FLIGHT_MAX),
                 closed: AtomicBool::new(false),
+                releases_queued: Arc::default(),
+                releases_flushed: AtomicU64::new(0),
             }),
         };
         self.send_to_renewer(RenewerCommand::Begin(lease));
@@ -278,6 +287,21 @@ impl Session {
             session: self.id(),
             suffix: suffix.clone(),
             cause: self.lease().gave_up(),
+        }
+    }
+
+    /// Returns a guard that queues the release of one of this session's claims when it is dropped.
+    pub(crate) fn release_later(&self, cleanup: Cleanup) -> CleanupGuard {
+        self.client().clean_up_later(cleanup).counted(self.inner.releases_queued.clone())
+    }
+
+    /// Waits for the releases that such guards have queued, at most until `deadline`.
+    pub(crate) async fn flush_releases(&self, deadline: Instant) {
+        let Inner { client, releases_queued, releases_flushed, .. } = &*self.inner;
+        let queued = releases_queued.load(Ordering::Acquire);
+        let left = deadline.saturating_duration_since(Instant::now());
+        if releases_flushed.load(Ordering::Relaxed) < queued && timeout(left, client.flush()).await.is_ok() {
+            releases_flushed.fetch_max(queued, Ordering::Relaxed);
         }
     }
 

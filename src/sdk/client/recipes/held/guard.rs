@@ -169,7 +169,7 @@ impl LockGuard {
 
     async fn release_claim(&self, claim: &Claim) -> Result<()> {
         let client = self.session().client();
-        let mut guard = client.clean_up_later(self.cleanup(claim));
+        let mut guard = self.session().release_later(self.cleanup(claim));
         let request = v1::LockReleaseRequest {
             name: claim.name.clone(),
             session_id: self.session().id(),
@@ -226,9 +226,7 @@ impl Drop for LockGuard {
         match self.own {
             true => self.session().close_soon(),
             false if self.session().is_closed() => {}
-            false => {
-                self.claims().iter().for_each(|claim| drop(self.session().client().clean_up_later(self.cleanup(claim))))
-            }
+            false => self.claims().iter().for_each(|claim| drop(self.session().release_later(self.cleanup(claim)))),
         }
     }
 }
