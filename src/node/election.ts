@@ -108,14 +108,16 @@ export class Election {
     yield* this.terms(options, () => false);
   }
 
-  /** `hasFailed` tells whether an error ended the last term. The engine then pauses. */
+  /** `hasFailed` tells whether an error ended the last term. The engine then pauses longer. */
   private async *terms(options: LeadOptions, hasFailed: () => boolean): AsyncGenerator<Term, void> {
     const { signal, ...rest } = checked(options);
     const args = { ...rest, on: this.on, name: this.name };
-    for (let hasLed = false; ; hasLed = true) {
-      const request = { ...args, hasLed, hasFailed: hasFailed() };
+    let earlier: Handle | null = null;
+    for (;;) {
+      const request: object = { ...args, earlier, hasFailed: hasFailed() };
       const grant = await callUntil<Grant>("campaign", request, signal);
       if (grant === null) return;
+      earlier = grant.handle;
       const term = new Term(grant, this.on, signal);
       entryOf(term).inBlock = true;
       try {

@@ -1,6 +1,7 @@
 // Ringfence's own outage and loss errors end a term. Other errors end the campaign.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, LockHeldError, LockLostError, UnavailableError } from "ringfence";
@@ -55,4 +56,16 @@ test("a loss that would end every term reaches the caller", async (context) => {
   const work = context.mock.fn(() => outer.check());
   await assert.rejects(lead(work), LockLostError);
   assert.equal(work.mock.callCount(), 2);
+});
+
+test("work that returns at once causes a pause and a warning", async () => {
+  const starts = [];
+  const stop = new AbortController();
+  const warned = once(process, "warning");
+  await client.election("boss").whileLeading({ ttl, signal: stop.signal }, () => {
+    if (starts.push(performance.now()) === 3) stop.abort();
+  });
+  // A slow machine only makes the pauses longer.
+  assert.ok(starts[2] - starts[0] >= 200, String(starts));
+  assert.match((await warned)[0].message, /returned at once/);
 });

@@ -354,14 +354,17 @@ class BaseTerm(BaseLock):
     # The messages of the errors that ended this term, and the candidate's term before it.
     _failures: frozenset[str] = frozenset()
     _earlier_failures: frozenset[str] = frozenset()
+    # The block has raised while it led, even if the program catches that around the block.
+    _has_failed = False
 
     def _next(self) -> Self:
         """Returns the candidate's next term, which hasn't been taken."""
-        term = self._fresh({"has_led": True, "has_failed": bool(self._failures)})
+        term = self._fresh({"earlier": self._target(), "has_failed": self._has_failed})
         term._earlier_failures = self._failures
         return term
 
     def _absorb(self, error: BaseException | None) -> bool:
+        self._has_failed = isinstance(error, Exception)
         if error is None or not all(isinstance(one, _OUTAGES_AND_LOSSES) for one in _leaves(error)):
             return False
         self._failures = frozenset(map(str, _leaves(error)))

@@ -1,11 +1,12 @@
 """Ringfence's own outage and loss errors end a term. Other errors end the campaign."""
 
 import asyncio
+import time
 
 import pytest
 
 import ringfence
-from support import LONG_TTL, revoke
+from support import LONG_TTL, revoke, until
 
 
 def test_an_outage_or_a_nested_loss_ends_only_the_term(ringfence_server, caplog):
@@ -85,3 +86,15 @@ def test_a_loss_that_would_end_every_term_reaches_the_caller(cluster, client, na
         outer.sleep()
     with pytest.raises(ringfence.LockLostError), next(terms):
         outer.sleep()
+
+
+def test_a_block_that_ends_at_once_causes_a_pause_and_a_warning(client, name, caplog):
+    starts = []
+    for term in client.election(name).lead(ttl=LONG_TTL):
+        with term:
+            starts.append(time.monotonic())
+        if len(starts) == 3:
+            break
+    # A slow machine only makes the pauses longer.
+    assert starts[2] - starts[0] >= 0.2
+    until(lambda: "returned at once" in caplog.text)

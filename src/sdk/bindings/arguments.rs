@@ -72,9 +72,13 @@ impl Arguments {
 
     /// Takes the handle of the object that the operation works on.
     pub fn target(&mut self) -> Result<Handle> {
-        match self.take("on") {
+        self.handle("on")
+    }
+
+    pub fn handle(&mut self, name: &str) -> Result<Handle> {
+        match self.take(name) {
             Value::Handle(handle) => Ok(handle),
-            other => Err(mismatch("on", "a handle", &other)),
+            other => Err(mismatch(name, "a handle", &other)),
         }
     }
 

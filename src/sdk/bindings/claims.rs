@@ -4,8 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use ringfence_client::{Client, Lock, LockGuard, LockMode, SessionOptions};
-use tokio::time::Instant;
+use ringfence_client::{Client, Lock, LockGuard, LockMode, Pace, SessionOptions};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     arguments::Arguments,
@@ -133,24 +133,31 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
 }
 
 /// Waits for leadership, and outlasts outages and stale tokens. Returns null once the client is
-/// closed. Pauses first if an error has ended the candidate's last term.
+/// closed. Pauses first if the candidate has had an `earlier` term.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
-        let (_, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
+        let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
         if let Some(priority) = arguments.optional("priority", Arguments::integer)? {
             let too_high = |_| Failure::invalid(format!("`priority` must be 0 to 65535, not {priority}"));
             lock = lock.priority(u16::try_from(priority).map_err(too_high)?);
         }
         let yield_after = arguments.optional(arguments.spelt("yield_after", "yieldAfter"), Arguments::duration)?;
-        let has_led = arguments.flag(arguments.spelt("has_led", "hasLed"))?;
+        let earlier = arguments.optional("earlier", Arguments::handle)?;
         let has_failed = arguments.flag(arguments.spelt("has_failed", "hasFailed"))?;
         arguments.finish()?;
-        let guard = connection.while_open(async { Ok(Box::new(lock.next_term(has_led, has_failed).await?)) }).await?;
-        Result::Ok(Hold::start(
-            connection,
-            None,
-            Owned::Lock(guard, yield_after.map_or(Purpose::Plain, Purpose::YieldsAfter)),
-        ))
+        let has_led = earlier.is_some();
+        let mut pace = Pace::default();
+        let term = async {
+            if let Some(earlier) = earlier {
+                let pause;
+                (pause, pace) = earlier.require::<Hold>()?.pause_after(&String::from_utf8_lossy(&name), has_failed);
+                sleep(pause).await;
+            }
+            Ok(Box::new(lock.next_term(has_led).await?))
+        };
+        let guard = connection.while_open(term).await?;
+        let purpose = yield_after.map_or(Purpose::Plain, Purpose::YieldsAfter);
+        Result::Ok(Hold::start_paced(connection, None, Owned::Lock(guard, purpose), pace))
     };
     elected.await.or_else(null_if_closed)
 }

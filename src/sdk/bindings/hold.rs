@@ -1,10 +1,14 @@
 //! A *hold*: the package's handle to a lock or session that it holds. A [`Keeper`] task owns the
 //! lock or session itself.
 
-use std::{future::pending, sync::Arc};
+use std::{
+    future::pending,
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
-use ringfence_client::{Claim, Error, LockMode, Session};
+use ringfence_client::{Claim, Error, LockMode, Pace, Session, TermEnd};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -31,12 +35,21 @@ pub struct Hold {
     released: watch::Receiver<Option<Result<()>>>,
     /// Serializes calls of `proclaim`.
     proclaiming: tokio::sync::Mutex<()>,
+    /// Used only if this hold is a term. It passes from each term of a candidate to the next.
+    pace: Pace,
+    granted: Instant,
+    given_up: OnceLock<Instant>,
 }
 
 impl Hold {
     /// Spawns the keeper task, and returns the hold's description for the package. `parent` is the
     /// session that the caller supplied for a lock, if any.
     pub fn start(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned) -> Value {
+        Self::start_paced(connection, parent, owned, Pace::default())
+    }
+
+    /// Like [`Hold::start`], for a candidate's term.
+    pub fn start_paced(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned, pace: Pace) -> Value {
         let session = owned.session().clone();
         let (claims, subject) = match &owned {
             Owned::Session(_) => {
@@ -66,7 +79,18 @@ impl Hold {
         let scope = Arc::<Scope>::default();
         let keeper = Keeper { state: state.clone(), handles: handles.clone(), scope: scope.clone(), endings, report };
         tokio::spawn(keeper.keep(owned));
-        let hold = Self { connection, handles, scope, claims, state, released, proclaiming: Default::default() };
+        let hold = Self {
+            connection,
+            handles,
+            scope,
+            claims,
+            state,
+            released,
+            proclaiming: Default::default(),
+            pace,
+            granted: Instant::now(),
+            given_up: OnceLock::new(),
+        };
         Value::map([
             ("token", hold.claims.first().map_or(0, |claim| claim.token).into()),
             ("claims", Value::List(hold.claims.iter().map(describe).collect())),
@@ -131,7 +155,21 @@ impl Hold {
         self.state.failure(self.state.end(End::Lost(cause)))
     }
 
+    /// Returns the pause that follows this term, and the pace for the next one.
+    pub fn pause_after(&self, election: &str, has_failed: bool) -> (Duration, Pace) {
+        let was_released = matches!(*self.state.end.borrow(), Some(End::Released { .. }));
+        let end = match (has_failed, was_released && self.state.may_go_on().is_ok()) {
+            (true, _) => TermEnd::Failed,
+            (false, true) => TermEnd::Returned,
+            (false, false) => TermEnd::Stopped,
+        };
+        let lasted = *self.given_up.get_or_init(Instant::now) - self.granted;
+        let mut pace = self.pace;
+        (pace.pause(election, end, lasted), pace)
+    }
+
     pub fn release(&self, succeeded: bool) {
+        self.given_up.get_or_init(Instant::now);
         if self.check().is_ok() {
             self.state.end(End::Released { succeeded });
         }

@@ -17,7 +17,7 @@ mod request;
 pub use held::{FencedKv, HeldLock, LOSS_LOG_TARGET, LockGuard};
 pub use leading::{
     CampaignError, CampaignState, CampaignStatus, Candidate, Election, LatchBuilder, LatchChanges, LatchState,
-    LeaderLatch, Observer, Term, WorkError,
+    LeaderLatch, Observer, Pace, Term, TermEnd, WorkError,
 };
 pub use lock::{Lock, PendingLock};
 pub use once::{FinishedRun, Once, OnceRun, OnceTurn};

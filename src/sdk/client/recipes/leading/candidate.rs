@@ -10,11 +10,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     failures::{CampaignError, Setback, WorkError},
-    joining::Past,
+    pace::{Pace, TermEnd},
     status::{CampaignStatus, Reporter},
     term::Term,
 };
 use crate::{
+    call::Error,
     recipes::{
         held::{HeldLock, LockGuard},
         lock::Lock,
@@ -107,7 +108,7 @@ impl Candidate {
     ///   [`Error::HandedOver`](crate::Error::HandedOver). The work can still write for its
     ///   [grace](Candidate::grace), and is then dropped.
     /// - When the work returns `Ok`, or fails with an outage or a loss, the candidate resigns, and
-    ///   campaigns again.
+    ///   campaigns again after a pause. Failures in a row raise that from 0.5 s to 5 s.
     ///
     /// The candidate has left the queue when this returns, unless the cluster didn't answer within
     /// the client's deadline. Dropping the future drops the work, and resigns in the background.
@@ -138,23 +139,45 @@ impl Candidate {
     where
         W: Future<Output = Result<(), WorkError>>,
     {
-        let mut has_led = false;
+        let mut pace = Pace::default();
+        let mut pause = None;
         let mut setback = None;
         loop {
-            let past = Past { has_led, has_failed: setback.is_some() };
-            let guard = tokio::select! {
-                biased;
-                () = self.shutdown.clone() => return Ok(()),
-                elected = self.reporter.joining().elected(&self.lock, past, drop) => {
-                    elected.map_err(CampaignError::Refused)?
-                }
-            };
-            has_led = true;
+            let Some(guard) = self.next_term(pause).await.map_err(CampaignError::Refused)? else { return Ok(()) };
+            let began = Instant::now();
             setback = match self.lead(&guard, &mut work).await {
                 Ok(()) => None,
                 Err(error) => absorb(error, &guard, setback)?,
             };
+            if self.is_shut_down() {
+                return Ok(());
+            }
+            let end = match (&setback, guard.check()) {
+                (Some(_), _) => TermEnd::Failed,
+                (None, Ok(())) => TermEnd::Returned,
+                (None, Err(_)) => TermEnd::Stopped,
+            };
+            pause = Some(pace.pause(&guard.label(), end, began.elapsed()));
         }
+    }
+
+    /// Waits for a term, or returns `None` at the shutdown. Only the first term has no `pause`.
+    async fn next_term(&self, pause: Option<Duration>) -> Result<Option<LockGuard>, Error> {
+        let elected = async {
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
+            self.reporter.joining().elected(&self.lock, pause.is_some(), drop).await
+        };
+        tokio::select! {
+            biased;
+            () = self.shutdown.clone() => Ok(None),
+            elected = elected => elected.map(Some),
+        }
+    }
+
+    fn is_shut_down(&self) -> bool {
+        self.shutdown.clone().now_or_never().is_some()
     }
 
     /// Runs the work of one term. The work has ended, or was dropped, when this returns.

@@ -13,18 +13,8 @@ use crate::{
 
 /// A campaign that has waited this long wasn't refused.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
-/// The pause after an error has ended a term, so that quick failures don't make a candidate spin.
-const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// A candidate logs one kind of obstacle at most this often.
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
-
-/// A candidate's past, as far as it affects the next campaign.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Past {
-    pub(super) has_led: bool,
-    /// An error has ended the last term.
-    pub(super) has_failed: bool,
-}
 
 /// The progress of a candidate's wait, which other tasks can read.
 #[derive(Debug, Default)]
@@ -40,11 +30,13 @@ impl Joining {
     /// Waits for the next term. Fails only with [a mistake](Error::ends_campaign). `opened` gets
     /// each session before that makes its claim, and `None` after a failed attempt. Dropping the
     /// future drops the session.
-    pub(super) async fn elected(&self, lock: &Lock, past: Past, opened: impl Fn(Option<Session>)) -> Result<LockGuard> {
+    pub(super) async fn elected(
+        &self,
+        lock: &Lock,
+        has_led: bool,
+        opened: impl Fn(Option<Session>),
+    ) -> Result<LockGuard> {
         let request = lock.request();
-        if past.has_failed {
-            sleep(FAILURE_PAUSE).await;
-        }
         let mut backoff = Backoff::new(&request.client.dispatcher().retry);
         let began = Instant::now();
         let mut reported = began;
@@ -54,7 +46,7 @@ impl Joining {
                 Err(error) => error,
             };
             opened(None);
-            if error.ends_campaign(if past.has_led { Duration::MAX } else { began.elapsed() }) {
+            if error.ends_campaign(if has_led { Duration::MAX } else { began.elapsed() }) {
                 return Err(error);
             }
             let earlier = self.obstacle.lock().replace(error.clone());
@@ -89,7 +81,7 @@ impl Joining {
 impl Lock {
     /// Waits for one term. Only for the packages of other languages, which run the work themselves.
     #[doc(hidden)]
-    pub async fn next_term(self, has_led: bool, has_failed: bool) -> Result<LockGuard> {
-        Joining::default().elected(&self, Past { has_led, has_failed }, drop).await
+    pub async fn next_term(self, has_led: bool) -> Result<LockGuard> {
+        Joining::default().elected(&self, has_led, drop).await
     }
 }

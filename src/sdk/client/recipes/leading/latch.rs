@@ -4,11 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures::Stream;
 use parking_lot::Mutex;
+use tokio::time::sleep;
 
-use super::{
-    joining::{Joining, Past},
-    term::Term,
-};
+use super::{joining::Joining, pace::FAILURE_PAUSE_MIN, term::Term};
 use crate::{
     api::{Claim, copy},
     call::{Error, Result, Token, caught},
@@ -347,17 +345,21 @@ impl Task {
     async fn campaign(&self) -> Error {
         let Self(shared) = self;
         let waits = |session| drop(shared.advance(Candidacy::Waiting, session));
-        let mut past = Past::default();
+        let mut has_led = false;
         loop {
             let lock = shared.lock.lock().clone();
-            let guard = match shared.joining.elected(&lock, past, waits).await {
+            let guard = match shared.joining.elected(&lock, has_led, waits).await {
                 Ok(guard) => Arc::new(guard),
                 Err(error) => return error,
             };
             let term = Term::new(guard.handle());
             shared.advance(Candidacy::Leading { guard, term: term.clone() }, Some(term.session().clone()));
-            past = Past { has_led: true, has_failed: caught(term.watch()).await.is_err() };
+            has_led = true;
+            let has_panicked = caught(term.watch()).await.is_err();
             waits(None);
+            if has_panicked {
+                sleep(FAILURE_PAUSE_MIN).await;
+            }
         }
     }
 }

@@ -1,6 +1,9 @@
 //! What ends a term or a campaign, and what the status shows meanwhile.
 
-use std::{future::ready, time::Duration};
+use std::{
+    future::ready,
+    time::{Duration, Instant},
+};
 
 use ringfence_client::{Candidate, Client, Loss, WorkError};
 use ringfence_client_fake::connected;
@@ -20,4 +23,17 @@ async fn a_nested_loss_ends_only_the_term() {
     let mut errors: Vec<WorkError> = vec!["the second term".into(), Loss::Revoked.into()];
     let error = within(candidate(&client).while_leading(|_| ready(Err(errors.pop().unwrap())))).await.unwrap_err();
     assert!(errors.is_empty(), "{error}");
+}
+
+#[tokio::test]
+async fn work_that_returns_at_once_does_not_spin() {
+    let (_fake, _nodes, client) = connected().await;
+    let mut starts = Vec::new();
+    let campaign = candidate(&client).while_leading(|_| {
+        starts.push(Instant::now());
+        ready(if starts.len() < 3 { Ok(()) } else { Err("enough".into()) })
+    });
+    within(campaign).await.unwrap_err();
+    // A slow machine only makes the pauses longer.
+    assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= Duration::from_millis(100)), "{starts:?}");
 }
