@@ -123,7 +123,7 @@ async fn a_leader_saves_its_work_at_a_hand_over_and_a_deaf_one_is_dropped_at_the
     let low = tokio::spawn(low.while_leading(|term| async move {
         let why = term.stopping().await;
         term.kv().put("saved", format!("{} {}", why.kind(), term.token())).await?;
-        Err("an error after the notice ends no campaign".into())
+        Err("an error after the notice counts only at the shutdown".into())
     }));
     let has_saved = async |term: Term| {
         assert_eq!(client.kv().get("saved").await.unwrap().unwrap().value, format!("handed_over {}", term.token()));
@@ -141,7 +141,8 @@ async fn a_leader_saves_its_work_at_a_hand_over_and_a_deaf_one_is_dropped_at_the
 
     let second = term_of(&low_status).await;
     drop(stop_low);
-    within("the shutdown", low).await.unwrap().unwrap();
+    let last_error = within("the shutdown", low).await.unwrap().unwrap_err();
+    assert!(last_error.to_string().contains("after the notice"), "{last_error}");
     has_saved(second).await;
     assert_eq!(claims(&client).await, 0);
 }

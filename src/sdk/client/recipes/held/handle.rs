@@ -43,6 +43,10 @@ struct Shared {
     /// An end that the lease doesn't show, such as the release.
     end: Observable<Option<Loss>>,
     is_handing_over: Observable<bool>,
+    /// The work has seen the hand-over's notice, so its further writes save its state.
+    has_seen_notice: AtomicBool,
+    /// The last such write hasn't succeeded.
+    is_unsaved: AtomicBool,
     /// One task watches the claims for as long as they are held, so other waits need no watch.
     is_watched: AtomicBool,
     has_logged_loss: AtomicBool,
@@ -58,6 +62,8 @@ impl HeldLock {
             claims,
             end: Observable::new(None),
             is_handing_over: Observable::new(false),
+            has_seen_notice: AtomicBool::new(false),
+            is_unsaved: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
             has_logged_loss: AtomicBool::new(false),
             fences: Default::default(),
@@ -125,7 +131,7 @@ impl HeldLock {
     /// [`Error::NotHeld`] after a loss. [`Error::HandedOver`] if a leader must give way.
     pub fn check(&self) -> Result<()> {
         self.require_held()?;
-        if self.0.is_handing_over.get() { Err(Error::HandedOver { token: self.token() }) } else { Ok(()) }
+        if self.0.is_handing_over.get() { Err(self.notice()) } else { Ok(()) }
     }
 
     /// Waits until the lock is lost, because its session ended, it was released by force, or its
@@ -140,9 +146,7 @@ impl HeldLock {
         tokio::select! {
             biased;
             loss = self.lost() => self.error(loss),
-            () = self.0.is_handing_over.until(|is_handing_over| is_handing_over.then_some(())) => {
-                Error::HandedOver { token: self.token() }
-            }
+            () = self.0.is_handing_over.until(|is_handing_over| is_handing_over.then_some(())) => self.notice(),
         }
     }
 
@@ -234,6 +238,22 @@ impl HeldLock {
 
     pub(crate) fn begin_hand_over(&self) {
         self.0.is_handing_over.set(true);
+    }
+
+    fn notice(&self) -> Error {
+        self.0.has_seen_notice.store(true, Ordering::Relaxed);
+        Error::HandedOver { token: self.token() }
+    }
+
+    /// Awaits a write. One that fails or is dropped after the notice leaves the work unsaved.
+    pub(super) async fn saving<T>(&self, write: impl Future<Output = Result<T>> + Unpin) -> Result<T> {
+        let Shared { has_seen_notice, is_unsaved, .. } = &*self.0;
+        is_unsaved.store(has_seen_notice.load(Ordering::Relaxed), Ordering::Relaxed);
+        write.await.inspect(|_| is_unsaved.store(false, Ordering::Relaxed))
+    }
+
+    pub(crate) fn is_unsaved(&self) -> bool {
+        self.0.is_unsaved.load(Ordering::Relaxed)
     }
 
     pub(crate) fn require_held(&self) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Reads and writes keys under a lock.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use super::handle::HeldLock;
 use crate::{
@@ -96,6 +96,10 @@ impl FencedKv<'_> {
 
     /// Runs any one operation.
     pub async fn apply(self, op: Op) -> Result<OpResult> {
+        self.0.saving(pin!(self.apply_fenced(op))).await
+    }
+
+    async fn apply_fenced(self, op: Op) -> Result<OpResult> {
         let mut answer = self.0.request(self.unfenced().txn(self.0.fenced(Txn::new()).then(op))).await?;
         if !answer.succeeded {
             return Err(self.0.error(self.0.end(Loss::Revoked)));

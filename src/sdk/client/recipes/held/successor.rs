@@ -34,6 +34,10 @@ impl HeldLock {
             }
             sleep(REFUSED_PAUSE).await;
         }
+        self.hand_over_time()
+    }
+
+    pub(crate) fn hand_over_time(&self) -> Duration {
         HAND_OVER_TIME.max(self.session().ttl())
     }
 }

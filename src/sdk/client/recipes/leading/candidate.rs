@@ -83,15 +83,17 @@ impl Candidate {
         Self { shutdown: shutdown.map(drop).boxed().shared(), ..self }
     }
 
-    /// How long the work may go on after it was told to hand over. By default it has 0.5 s at a
-    /// shutdown. For a better candidate it has a minute, or one TTL if that is longer.
+    /// How long the work may go on after it was told to hand over. By default it has a minute,
+    /// or one TTL if that is longer. At a shutdown it has only 0.5 s, if it may be
+    /// [interrupted](Candidate::interrupt).
     pub fn grace(self, time: Duration) -> Self {
         Self { grace: Some(time), ..self }
     }
 
     /// With `false`, the campaign never drops the work. It neither resigns nor campaigns again
     /// until the work has noticed the term's end, and has returned. Use this for work that isn't
-    /// cancel safe, or that awaits a thread.
+    /// cancel safe, or that awaits a thread. Its writes still fail after its
+    /// [grace](Candidate::grace).
     pub fn interrupt(self, interrupts: bool) -> Self {
         Self { interrupts, ..self }
     }
@@ -117,6 +119,9 @@ impl Candidate {
     /// Any other error or panic of the work ends the campaign, unless the term was over by then. So
     /// does the loss of the same lock or session in two terms in a row, and
     /// [a mistake](crate::Error::ends_campaign) in the candidate's settings.
+    ///
+    /// At the shutdown, the campaign returns any error of the work but the term's notice. It also
+    /// fails if it has dropped the work during a save through the term's `kv`.
     pub async fn while_leading<W>(self, work: impl FnMut(Term) -> W) -> Result<(), CampaignError>
     where
         W: Future<Output = Result<(), WorkError>>,
@@ -147,6 +152,9 @@ impl Candidate {
             let began = Instant::now();
             setback = match self.lead(&guard, &mut work).await {
                 Ok(()) => None,
+                Err(error) if error.is_notice(guard.token()) => None,
+                // No later term would make up for a last save that has failed.
+                Err(error) if self.is_shut_down() => return Err(error),
                 Err(error) => absorb(error, &guard, setback)?,
             };
             if self.is_shut_down() {
@@ -190,7 +198,10 @@ impl Candidate {
         let work = Box::pin(async { work(term).await });
         let working = async {
             match self.interrupts || !guard.is_valid() {
-                true => guard.while_held(work).await.unwrap_or(Ok(())),
+                true => match guard.while_held(work).await {
+                    Err(loss) if guard.is_unsaved() => Err(loss.into()),
+                    ended => ended.unwrap_or(Ok(())),
+                },
                 false => work.await,
             }
         };
@@ -216,7 +227,8 @@ impl Candidate {
         let at_shutdown = async {
             self.shutdown.clone().await;
             lock.begin_hand_over();
-            sleep(self.grace.unwrap_or(SHUTDOWN_GRACE)).await;
+            let usual_grace = if self.interrupts { SHUTDOWN_GRACE } else { lock.hand_over_time() };
+            sleep(self.grace.unwrap_or(usual_grace)).await;
         };
         let for_successor = async {
             let Some(after) = self.yield_after else { return pending().await };

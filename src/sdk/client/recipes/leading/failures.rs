@@ -4,7 +4,7 @@
 //! boxed `anyhow::Error` and thiserror's `transparent` hide it from `downcast_ref` and `source`.
 
 use crate::{
-    call::Error,
+    call::{Error, Token},
     recipes::{held::Panic, queue::CONTENDED},
     session::Loss,
 };
@@ -54,9 +54,19 @@ impl CampaignError {
 
     /// Looks for one of the client's own errors among the causes.
     pub(super) fn setback(&self) -> Option<Setback> {
-        let Self::Work(error) = self else { return None };
-        let mut causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |&error| error.source());
-        causes.find_map(|cause| setback_in(&cause.to_string()))
+        self.texts().find_map(|text| setback_in(&text))
+    }
+
+    /// Whether the work has only passed on the notice of this term's hand-over.
+    pub(super) fn is_notice(&self, token: Token) -> bool {
+        let notice = Error::HandedOver { token }.to_string();
+        self.texts().any(|text| text.contains(&notice))
+    }
+
+    /// The texts of the work's error and of its causes.
+    fn texts(&self) -> impl Iterator<Item = String> {
+        let first = if let Self::Work(error) = self { Some(&**error as &dyn std::error::Error) } else { None };
+        std::iter::successors(first, |&error| error.source()).map(ToString::to_string)
     }
 }
 

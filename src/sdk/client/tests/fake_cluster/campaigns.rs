@@ -1,12 +1,14 @@
 //! What ends a term or a campaign, and what the status shows meanwhile.
 
 use std::{
+    cell::Cell,
     future::ready,
     time::{Duration, Instant},
 };
 
-use ringfence_client::{Candidate, Client, Loss, WorkError};
-use ringfence_client_fake::connected;
+use ringfence_client::{Candidate, Client, Error, Loss, Term, WorkError};
+use ringfence_client_fake::{Node, builder, cluster, connected};
+use tokio::{sync::oneshot, time::sleep};
 
 use crate::patience::within;
 
@@ -15,6 +17,13 @@ const LONG_TTL: Duration = Duration::from_secs(600);
 
 fn candidate(client: &Client) -> Candidate {
     client.election("e").candidate().ttl(LONG_TTL)
+}
+
+/// Returns a candidate, and a function that shuts it down.
+fn stoppable(candidate: Candidate) -> (Candidate, impl FnMut()) {
+    let (stop, stopped) = oneshot::channel::<()>();
+    let mut stop = Some(stop);
+    (candidate.until(stopped), move || drop(stop.take()))
 }
 
 #[tokio::test]
@@ -36,4 +45,70 @@ async fn work_that_returns_at_once_does_not_spin() {
     within(campaign).await.unwrap_err();
     // A slow machine only makes the pauses longer.
     assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= Duration::from_millis(100)), "{starts:?}");
+}
+
+#[tokio::test]
+async fn uninterrupted_work_keeps_its_term_at_a_shutdown() {
+    let (_fake, _nodes, client) = connected().await;
+    let (candidate, mut stop) = stoppable(candidate(&client).interrupt(false));
+    let loss = &Cell::new(None);
+    let campaign = candidate.while_leading(|term| {
+        stop();
+        async move {
+            term.stopping().await;
+            sleep(Duration::from_secs(1)).await;
+            loss.set(Some(term.loss()));
+            Ok(term.check()?)
+        }
+    });
+    within(campaign).await.unwrap();
+    assert_eq!(loss.get(), Some(None));
+}
+
+#[tokio::test]
+async fn a_last_save_that_fails_is_the_campaigns_error() {
+    let (_fake, _nodes, client) = connected().await;
+    let too_late = async |term: Term| {
+        term.lost().await;
+        Err(term.kv().put("cursor", "").await.unwrap_err().into())
+    };
+    let (late, mut stop) = stoppable(candidate(&client).interrupt(false).grace(Duration::ZERO));
+    let campaign = late.while_leading(|term| {
+        stop();
+        too_late(term)
+    });
+    assert!(within(campaign).await.unwrap_err().to_string().contains("is not held"));
+
+    let outage = Error::Unavailable { message: "the save failed".to_owned() };
+    for error in [WorkError::from("the save failed"), outage.into()] {
+        let (failing, mut stop) = stoppable(candidate(&client).grace(LONG_TTL));
+        let mut error = Some(error);
+        let campaign = failing.while_leading(|term| {
+            stop();
+            let error = error.take().unwrap();
+            async move {
+                term.stopping().await;
+                Err(error)
+            }
+        });
+        assert!(within(campaign).await.unwrap_err().to_string().contains("the save failed"));
+    }
+}
+
+#[tokio::test]
+async fn a_last_save_that_is_dropped_is_the_campaigns_error() {
+    let (_fake, mut nodes) = cluster();
+    // The campaign waits this long for its resignation, and tries again if a request takes longer.
+    let client = builder(&nodes).deadline(Duration::from_secs(1)).build().unwrap();
+    let (candidate, mut stop) = stoppable(candidate(&client));
+    let campaign = candidate.while_leading(|term| {
+        nodes.iter_mut().for_each(Node::kill);
+        stop();
+        async move {
+            term.stopping().await;
+            term.kv().put("cursor", "").await?;
+            Ok(())
+        }
+    });
+    assert!(within(campaign).await.unwrap_err().to_string().contains("is not held"));
 }
