@@ -116,13 +116,17 @@ impl HeldLock {
 
     /// How the hold has ended, or `None` while [`HeldLock::is_valid`] is true. Sends no request.
     pub fn loss(&self) -> Option<Loss> {
+        self.recorded_end().or_else(|| self.claim_loss()).inspect(|loss| self.log_loss(*loss))
+    }
+
+    /// How the claim may have ended in the cluster. That can be later than the hold's end.
+    pub(crate) fn claim_loss(&self) -> Option<Loss> {
         let lease = self.session().lease();
         let is_gone = || self.bookmarks().any(|(claim, bookmark)| bookmark.is_gone(self.session(), claim));
-        self.recorded_end()
-            .or_else(|| (lease.until_limit() == Some(Duration::ZERO)).then_some(Loss::HeldTooLong))
+        (lease.until_limit() == Some(Duration::ZERO))
+            .then_some(Loss::HeldTooLong)
             .or_else(|| lease.over())
             .or_else(|| is_gone().then_some(Loss::Revoked))
-            .inspect(|loss| self.log_loss(*loss))
     }
 
     /// Fails if the work must stop. Sends no request, so blocking code can call it between steps.

@@ -195,7 +195,7 @@ impl Candidate {
     {
         let term = Term::new(guard.handle());
         self.reporter.set_term(Some(term.clone()));
-        let work = Box::pin(async { work(term).await });
+        let work = self.reporter.running(Box::pin(async { work(term).await }), self.interrupts);
         let working = async {
             match self.interrupts || !guard.is_valid() {
                 true => match guard.while_held(work).await {
@@ -209,6 +209,7 @@ impl Candidate {
             self.hand_over(guard).await;
             if guard.is_valid() {
                 tracing::warn!(election = ?guard.label(), "the leader's work didn't end within its grace");
+                self.reporter.end_grace();
             }
             guard.end(Loss::Closed);
             pending().await

@@ -1,7 +1,12 @@
 //! The state of a campaign, for health checks and request handlers.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    future::poll_fn,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::{joining::Joining, term::Term};
@@ -17,8 +22,8 @@ pub enum CampaignState {
         /// The term's fencing token.
         token: Token,
     },
-    /// The term is over, but its work has been stuck in a blocking call for over a TTL. The
-    /// candidate can't campaign until that call returns.
+    /// The work still runs, although its term is lost, or its grace ended a TTL ago. It is in a
+    /// blocking call, or may not be interrupted. The candidate can't campaign until it has ended.
     Hung,
     /// The candidate will never lead again.
     Ended {
@@ -35,27 +40,54 @@ pub struct CampaignStatus(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     joining: Joining,
-    term: Mutex<Option<Term>>,
+    work: Mutex<Option<Work>>,
     end: OnceLock<String>,
+}
+
+/// The work of a term, until it has returned or was dropped.
+#[derive(Clone, Debug)]
+struct Work {
+    term: Term,
+    /// False while the work is at an `await` at which a loss drops it.
+    outlasts_loss: bool,
+    grace_ended: Option<Instant>,
+}
+
+impl Work {
+    fn state(&self) -> CampaignState {
+        let Self { term, outlasts_loss, grace_ended } = self;
+        let ttl = term.session().ttl();
+        // The candidate keeps its claim after the grace, so no other can lead.
+        let is_late = grace_ended.is_some_and(|ended| ended.elapsed() < ttl) && term.claim_loss().is_none();
+        if term.is_valid() || is_late {
+            CampaignState::Leading { token: term.token() }
+        } else if *outlasts_loss || term.session().lease().holder_silence() > ttl {
+            CampaignState::Hung
+        } else {
+            CampaignState::Waiting
+        }
+    }
+}
+
+impl Shared {
+    fn work(&self) -> Option<Work> {
+        self.work.lock().clone()
+    }
 }
 
 impl CampaignStatus {
     /// The present state.
     pub fn state(&self) -> CampaignState {
-        let term = self.0.term.lock().clone();
-        let hangs = |term: &Term| term.session().lease().holder_silence() > term.session().ttl();
-        match (self.0.end.get(), term) {
-            (Some(cause), _) => CampaignState::Ended { cause: cause.clone() },
-            (None, Some(term)) if term.is_valid() => CampaignState::Leading { token: term.token() },
-            (None, Some(term)) if hangs(&term) => CampaignState::Hung,
-            (None, _) => CampaignState::Waiting,
+        let work = self.0.work();
+        match self.0.end.get() {
+            Some(cause) => CampaignState::Ended { cause: cause.clone() },
+            None => work.map_or(CampaignState::Waiting, |work| work.state()),
         }
     }
 
     /// The present term, or `None` unless the candidate certainly leads.
     pub fn term(&self) -> Option<Term> {
-        let term = self.0.term.lock().clone();
-        term.filter(|term| term.is_valid())
+        self.0.work().map(|work| work.term).filter(|term| term.is_valid())
     }
 
     /// The error that keeps the candidate from campaigning, such as a stale token or an outage.
@@ -79,7 +111,26 @@ impl Reporter {
     }
 
     pub(super) fn set_term(&self, term: Option<Term>) {
-        *self.0.term.lock() = term;
+        *self.0.work.lock() = term.map(|term| Work { term, outlasts_loss: false, grace_ended: None });
+    }
+
+    /// Awaits `work`, which a loss drops at its next `await` if it `is_interrupted`.
+    pub(super) async fn running<W: Future + Unpin>(&self, mut work: W, is_interrupted: bool) -> W::Output {
+        let polled = poll_fn(|context| {
+            self.update(|work| work.outlasts_loss = true);
+            let polled = work.poll_unpin(context);
+            self.update(|work| work.outlasts_loss = !is_interrupted);
+            polled
+        });
+        polled.await
+    }
+
+    pub(super) fn end_grace(&self) {
+        self.update(|work| work.grace_ended = Some(Instant::now()));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Work)) {
+        self.0.work.lock().as_mut().map(change);
     }
 
     /// Reports the end. The first cause stays.

@@ -6,11 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringfence_client::{Candidate, Client, Error, Loss, Term, WorkError};
+use ringfence_client::{CampaignState, Candidate, Client, Error, Loss, Term, WorkError};
 use ringfence_client_fake::{Node, builder, cluster, connected};
 use tokio::{sync::oneshot, time::sleep};
 
-use crate::patience::within;
+use crate::patience::{until, within};
 
 /// Longer than the tests may take, so no term ends by itself.
 const LONG_TTL: Duration = Duration::from_secs(600);
@@ -111,4 +111,37 @@ async fn a_last_save_that_is_dropped_is_the_campaigns_error() {
         }
     });
     assert!(within(campaign).await.unwrap_err().to_string().contains("is not held"));
+}
+
+#[tokio::test]
+async fn work_that_outlives_its_term_is_hung() {
+    let (fake, _nodes, client) = connected().await;
+    let (robbed, mut stop) = stoppable(candidate(&client).interrupt(false));
+    let status = &robbed.status();
+    let seen = &Cell::new(None);
+    let campaign = robbed.while_leading(|term| {
+        fake.release(&"e".into(), |_| true);
+        stop();
+        async move {
+            term.lost().await;
+            seen.set(Some(status.state()));
+            Ok(())
+        }
+    });
+    within(campaign).await.unwrap();
+    assert_eq!(seen.take(), Some(CampaignState::Hung));
+
+    let deaf = client.election("e").candidate().ttl(Duration::from_secs(3));
+    let (deaf, mut stop) = stoppable(deaf.interrupt(false).grace(Duration::ZERO));
+    let (fake, status) = (&fake, &deaf.status());
+    let campaign = deaf.while_leading(|_| {
+        stop();
+        async move {
+            until(fake, |_| !matches!(status.state(), CampaignState::Leading { .. })).await;
+            seen.set(Some(status.state()));
+            Ok(())
+        }
+    });
+    within(campaign).await.unwrap();
+    assert_eq!(seen.take(), Some(CampaignState::Hung));
 }
