@@ -9,7 +9,7 @@ use futures::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    failures::{CampaignError, Setback, WorkError},
+    failures::{CampaignError, Failure, Setback, WorkError},
     pace::{Pace, TermEnd},
     status::{CampaignStatus, Reporter},
     term::Term,
@@ -35,6 +35,7 @@ pub struct Candidate {
     yield_after: Option<Duration>,
     grace: Option<Duration>,
     interrupts: bool,
+    keeps_going: bool,
     shutdown: Shared<BoxFuture<'static, ()>>,
     reporter: Reporter,
 }
@@ -42,7 +43,15 @@ pub struct Candidate {
 impl Candidate {
     pub(super) fn new(lock: Lock) -> Self {
         let shutdown = pending().boxed().shared();
-        Self { lock, yield_after: None, grace: None, interrupts: true, shutdown, reporter: Reporter::default() }
+        Self {
+            lock,
+            yield_after: None,
+            grace: None,
+            interrupts: true,
+            keeps_going: false,
+            shutdown,
+            reporter: Reporter::default(),
+        }
     }
 
     /// The value that observers see while this candidate leads, such as its address. At most 64
@@ -98,6 +107,13 @@ impl Candidate {
         Self { interrupts, ..self }
     }
 
+    /// Campaigns again after any error or panic of the work, as after an outage of your database.
+    /// The candidate logs the error, resigns and pauses, so that others get their turn.
+    /// [`CampaignStatus::last_error`] shows the error.
+    pub fn keep_going(self) -> Self {
+        Self { keeps_going: true, ..self }
+    }
+
     /// Returns the handle through which a health check sees this campaign.
     pub fn status(&self) -> CampaignStatus {
         self.reporter.status()
@@ -116,9 +132,9 @@ impl Candidate {
     /// the client's deadline. Dropping the future drops the work, and resigns in the background.
     ///
     /// # Errors
-    /// Any other error or panic of the work ends the campaign, unless the term was over by then. So
-    /// does the loss of the same lock or session in two terms in a row, and
-    /// [a mistake](crate::Error::ends_campaign) in the candidate's settings.
+    /// [A mistake](crate::Error::ends_campaign) in the candidate's settings. Without
+    /// [`Candidate::keep_going`], also any other error or panic of the work while it leads, and the
+    /// loss of the same lock or session in two terms in a row.
     ///
     /// At the shutdown, the campaign returns any error of the work but the term's notice. It also
     /// fails if it has dropped the work during a save through the term's `kv`.
@@ -126,12 +142,67 @@ impl Candidate {
     where
         W: Future<Output = Result<(), WorkError>>,
     {
-        let ended = self.campaign(work).await;
+        self.run(work).await
+    }
+
+    /// Like [`Candidate::while_leading`], for work with its own error type, such as
+    /// `anyhow::Error`.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::{Client, Term};
+    /// async fn publish(term: Term) -> anyhow::Result<()> {
+    ///     loop {
+    ///         term.kv().put("prices", std::fs::read("prices.csv")?).await?;
+    ///         term.sleep(std::time::Duration::from_secs(60)).await?;
+    ///     }
+    /// }
+    /// # async fn example(client: Client) -> anyhow::Result<()> {
+    /// client.election("publisher").candidate().keep_going().run(publish).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Candidate::while_leading`].
+    pub async fn run<W, E>(self, work: impl FnMut(Term) -> W) -> Result<(), CampaignError>
+    where
+        W: Future<Output = Result<(), E>>,
+        E: Into<WorkError>,
+    {
+        let keeps_going = self.keeps_going;
+        self.run_with(work, |_| keeps_going).await
+    }
+
+    /// Like [`Candidate::run`], but `keeps_going` decides for each error whether the candidate
+    /// campaigns again. It sees all errors of the work before the term's end, but can't make one of
+    /// Ringfence's outages or losses end the campaign.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::{Client, Term};
+    /// # async fn publish(term: Term) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn example(client: Client) -> anyhow::Result<()> {
+    /// let candidate = client.election("publisher").candidate();
+    /// candidate.run_with(publish, |error| error.is::<std::io::Error>()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Candidate::while_leading`].
+    pub async fn run_with<W, E>(
+        self,
+        work: impl FnMut(Term) -> W,
+        keeps_going: impl FnMut(&E) -> bool,
+    ) -> Result<(), CampaignError>
+    where
+        W: Future<Output = Result<(), E>>,
+        E: Into<WorkError>,
+    {
+        let ended = self.campaign(work, keeps_going).await;
         let request = self.lock.request();
         match &ended {
             Ok(()) => self.reporter.end("the campaign was shut down"),
             Err(error) => {
-                self.reporter.end(&error.to_string());
+                let error = error.with_causes();
+                self.reporter.end(&error);
                 tracing::error!(election = ?String::from_utf8_lossy(&request.label()), %error, "the campaign has ended");
             }
         }
@@ -140,9 +211,14 @@ impl Candidate {
         ended
     }
 
-    async fn campaign<W>(&self, mut work: impl FnMut(Term) -> W) -> Result<(), CampaignError>
+    async fn campaign<W, E>(
+        &self,
+        mut work: impl FnMut(Term) -> W,
+        mut keeps_going: impl FnMut(&E) -> bool,
+    ) -> Result<(), CampaignError>
     where
-        W: Future<Output = Result<(), WorkError>>,
+        W: Future<Output = Result<(), E>>,
+        E: Into<WorkError>,
     {
         let mut pace = Pace::default();
         let mut pause = None;
@@ -150,23 +226,48 @@ impl Candidate {
         loop {
             let Some(guard) = self.next_term(pause).await.map_err(CampaignError::Refused)? else { return Ok(()) };
             let began = Instant::now();
-            setback = match self.lead(&guard, &mut work).await {
-                Ok(()) => None,
-                Err(error) if error.is_notice(guard.token()) => None,
-                // No later term would make up for a last save that has failed.
-                Err(error) if self.is_shut_down() => return Err(error),
-                Err(error) => absorb(error, &guard, setback)?,
+            let ended = self.lead(&guard, &mut work).await;
+            let leads = guard.check().is_ok() && !self.is_shut_down();
+            let failure = ended.err().map(|failure| match failure {
+                Failure::Work(error) => (leads && keeps_going(&error), CampaignError::Work(error.into())),
+                Failure::Unsaved(loss) => (false, CampaignError::Work(loss.into())),
+                Failure::Panic(panic) => (self.keeps_going, CampaignError::panicked(panic)),
+            });
+            let earlier = setback.take();
+            let end = match failure.filter(|(_, error)| !error.is_notice(guard.token())) {
+                None if leads => TermEnd::Returned,
+                None => TermEnd::Stopped,
+                Some((is_forgiven, error)) => {
+                    setback = error.setback();
+                    // A loss that recurs is that of a lock from outside the campaign.
+                    let recurs = matches!(setback, Some(Setback::Loss(_))) && setback == earlier;
+                    self.absorb(error, &guard, is_forgiven || (setback.is_some() && !recurs))?
+                }
             };
             if self.is_shut_down() {
                 return Ok(());
             }
-            let end = match (&setback, guard.check()) {
-                (Some(_), _) => TermEnd::Failed,
-                (None, Ok(())) => TermEnd::Returned,
-                (None, Err(_)) => TermEnd::Stopped,
-            };
             pause = Some(pace.pause(&guard.label(), end, began.elapsed()));
         }
+    }
+
+    /// Logs the work's error, or passes it on if it must end the campaign.
+    fn absorb(&self, error: CampaignError, term: &HeldLock, may_go_on: bool) -> Result<TermEnd, CampaignError> {
+        let election = term.label();
+        let text = error.with_causes();
+        self.reporter.set_last_error(&text);
+        let is_over = term.check().is_err();
+        // No later term would make up for a last save that has failed.
+        if self.is_shut_down() || !(is_over || may_go_on) {
+            return Err(error);
+        }
+        match (is_over, error.setback()) {
+            (true, Some(Setback::Loss(_))) => {}
+            (true, _) => tracing::warn!(?election, error = %text, "an error ended a term that was over"),
+            (false, Some(_)) => tracing::warn!(?election, error = %text, "an outage or a loss ended a term"),
+            (false, None) => tracing::warn!(?election, error = %text, "an error ended a term; the campaign goes on"),
+        }
+        Ok(if is_over { TermEnd::Stopped } else { TermEnd::Failed })
     }
 
     /// Waits for a term, or returns `None` at the shutdown. Only the first term has no `pause`.
@@ -189,9 +290,9 @@ impl Candidate {
     }
 
     /// Runs the work of one term. The work has ended, or was dropped, when this returns.
-    async fn lead<W>(&self, guard: &LockGuard, work: impl FnOnce(Term) -> W) -> Result<(), CampaignError>
+    async fn lead<W, E>(&self, guard: &LockGuard, work: impl FnOnce(Term) -> W) -> Result<(), Failure<E>>
     where
-        W: Future<Output = Result<(), WorkError>>,
+        W: Future<Output = Result<(), E>>,
     {
         let term = Term::new(guard.handle());
         self.reporter.set_term(Some(term.clone()));
@@ -199,10 +300,10 @@ impl Candidate {
         let working = async {
             match self.interrupts || !guard.is_valid() {
                 true => match guard.while_held(work).await {
-                    Err(loss) if guard.is_unsaved() => Err(loss.into()),
-                    ended => ended.unwrap_or(Ok(())),
+                    Err(loss) if guard.is_unsaved() => Err(Failure::Unsaved(loss)),
+                    ended => ended.unwrap_or(Ok(())).map_err(Failure::Work),
                 },
-                false => work.await,
+                false => work.await.map_err(Failure::Work),
             }
         };
         let handing_over = async {
@@ -220,7 +321,7 @@ impl Candidate {
             ended = guard.supervise(working) => ended,
         };
         self.reporter.set_term(None);
-        ended.map_err(CampaignError::panicked)?.map_err(CampaignError::Work)
+        ended.map_err(Failure::Panic)?
     }
 
     /// Tells the work when it must hand over, and returns when its grace has run out.
@@ -243,22 +344,4 @@ impl Candidate {
             () = for_successor => {}
         }
     }
-}
-
-/// Passes the work's error on if it must end the campaign. `earlier` ended the term before.
-fn absorb(error: CampaignError, term: &HeldLock, earlier: Option<Setback>) -> Result<Option<Setback>, CampaignError> {
-    let setback = error.setback();
-    let is_loss = matches!(setback, Some(Setback::Loss(_)));
-    if term.check().is_err() {
-        if !is_loss {
-            tracing::warn!(election = ?term.label(), %error, "an error ended a term that was over");
-        }
-        return Ok(None);
-    }
-    // A loss that recurs is that of a lock from outside the campaign, and would end every term.
-    if setback.is_none() || (is_loss && setback == earlier) {
-        return Err(error);
-    }
-    tracing::warn!(election = ?term.label(), %error, "an outage or a loss ended a term");
-    Ok(setback)
 }

@@ -27,6 +27,14 @@ pub enum CampaignError {
     Panicked(String),
 }
 
+/// How a term's work has failed. `E` is its own error type.
+pub(super) enum Failure<E> {
+    Work(E),
+    /// This loss has dropped the work while it saved its state.
+    Unsaved(Error),
+    Panic(Panic),
+}
+
 /// An error of the client that a new term may not have.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Setback {
@@ -61,6 +69,12 @@ impl CampaignError {
     pub(super) fn is_notice(&self, token: Token) -> bool {
         let notice = Error::HandedOver { token }.to_string();
         self.texts().any(|text| text.contains(&notice))
+    }
+
+    /// The error's text, followed by those of its causes.
+    pub(super) fn with_causes(&self) -> String {
+        let append = |all: String, text: String| if all.contains(&text) { all } else { format!("{all}: {text}") };
+        self.texts().fold(self.to_string(), append)
     }
 
     /// The texts of the work's error and of its causes.

@@ -41,6 +41,7 @@ pub struct CampaignStatus(Arc<Shared>);
 struct Shared {
     joining: Joining,
     work: Mutex<Option<Work>>,
+    last_error: Mutex<Option<String>>,
     end: OnceLock<String>,
 }
 
@@ -90,6 +91,12 @@ impl CampaignStatus {
         self.0.work().map(|work| work.term).filter(|term| term.is_valid())
     }
 
+    /// The text of the last error or panic of the work, with its causes. It stays while the
+    /// candidate leads again.
+    pub fn last_error(&self) -> Option<String> {
+        self.0.last_error.lock().clone()
+    }
+
     /// The error that keeps the candidate from campaigning, such as a stale token or an outage.
     /// `None` while it leads or waits its turn.
     pub fn obstacle(&self) -> Option<Error> {
@@ -131,6 +138,10 @@ impl Reporter {
 
     fn update(&self, change: impl FnOnce(&mut Work)) {
         self.0.work.lock().as_mut().map(change);
+    }
+
+    pub(super) fn set_last_error(&self, text: &str) {
+        *self.0.last_error.lock() = Some(text.to_owned());
     }
 
     /// Reports the end. The first cause stays.

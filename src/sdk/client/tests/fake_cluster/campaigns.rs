@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Context as _, anyhow};
 use ringfence_client::{CampaignState, Candidate, Client, Error, Loss, Term, WorkError};
 use ringfence_client_fake::{Node, builder, cluster, connected};
 use tokio::{sync::oneshot, time::sleep};
@@ -144,4 +145,36 @@ async fn work_that_outlives_its_term_is_hung() {
     });
     within(campaign).await.unwrap();
     assert_eq!(seen.take(), Some(CampaignState::Hung));
+}
+
+#[tokio::test]
+async fn a_candidate_that_keeps_going_outlasts_errors_and_panics_and_shows_the_last() {
+    let (_fake, _nodes, client) = connected().await;
+    let (candidate, mut stop) = stoppable(candidate(&client).keep_going());
+    let status = candidate.status();
+    let mut shown = Vec::new();
+    let campaign = candidate.run(|_| {
+        shown.push(status.last_error().unwrap_or_default());
+        ready(match shown.len() {
+            1 => Err(anyhow!("no disk")).context("the report failed"),
+            2 => panic!("planned"),
+            _ => {
+                stop();
+                Ok(())
+            }
+        })
+    });
+    within(campaign).await.unwrap();
+    let failed = "the leader's work failed: the report failed: no disk";
+    assert_eq!(shown, ["", failed, "the leader's work panicked: planned"]);
+}
+
+#[tokio::test]
+async fn the_application_decides_for_each_of_its_errors() {
+    let (_fake, _nodes, client) = connected().await;
+    let outage = anyhow!(Error::Unavailable { message: String::new() }).context("the report failed");
+    let mut errors = [anyhow!(std::fmt::Error), outage, anyhow!("no disk")].into_iter();
+    let work = |_| ready(Err(errors.next().unwrap()));
+    let campaign = candidate(&client).run_with(work, |error| error.is::<std::fmt::Error>());
+    assert_eq!(within(campaign).await.unwrap_err().to_string(), "the leader's work failed: no disk");
 }

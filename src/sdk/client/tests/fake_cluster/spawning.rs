@@ -41,7 +41,9 @@ fn spawned_calls() -> Vec<&'static str> {
             add_user(text, Some(text), &[]), change_roles(text, &[], &[]), set_password(text, None),
             change_password(text, text, text), delete_user(text), put_role(any()), delete_role(text);
         Backup => next();
-        Candidate => while_leading(|term| async move { ship(&term, text).await });
+        Candidate => while_leading(|term| async move { ship(&term, text).await }),
+            run(|term| async move { anyhow::Ok(drop(term.kv().put(text, text).await?)) }),
+            run_with(|term| async move { ship(&term, text).await }, |error| error.to_string() == text);
         Client => flush(), open_session(any()), watch(any()), watch_when_available(any()),
             set_node_acl(text, any(), true);
         Cluster => backup(), stale_backup(), status(true), status_as_sent(), members(), add_learner(1, text, text),
