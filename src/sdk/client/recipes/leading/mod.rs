@@ -16,5 +16,5 @@ pub use election::{Election, Observer};
 pub use failures::{CampaignError, WorkError};
 pub use latch::{LatchBuilder, LatchChanges, LatchState, LeaderLatch};
 pub use pace::{Pace, TermEnd};
-pub use status::{CampaignState, CampaignStatus};
+pub use status::{CampaignChanges, CampaignState, CampaignStatus};
 pub use term::Term;

@@ -1,16 +1,21 @@
 //! The state of a campaign, for health checks and request handlers.
 
 use std::{
-    future::poll_fn,
+    future::{pending, poll_fn},
     sync::{Arc, OnceLock},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, Stream};
 use parking_lot::Mutex;
+use tokio::{sync::Notify, time::sleep};
 
 use super::{joining::Joining, term::Term};
 use crate::call::{Error, Token};
+
+/// While work outlives its term, time alone changes the state, so a reader looks this often. Work
+/// that ends before the first look doesn't show as hung.
+const RECHECK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A campaign's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +48,8 @@ struct Shared {
     work: Mutex<Option<Work>>,
     last_error: Mutex<Option<String>>,
     end: OnceLock<String>,
+    /// Tells of the start and the end of each term's work, and of the campaign's end.
+    changed: Notify,
 }
 
 /// The work of a term, until it has returned or was dropped.
@@ -86,6 +93,20 @@ impl CampaignStatus {
         }
     }
 
+    /// Streams the present state and each change. A slow reader sees only the newest state.
+    ///
+    /// ```no_run
+    /// # async fn example(status: ringfence_client::CampaignStatus) {
+    /// let mut changes = status.changes();
+    /// while let Some(state) = changes.next().await {
+    ///     println!("{state:?}");
+    /// }
+    /// # }
+    /// ```
+    pub fn changes(&self) -> CampaignChanges {
+        CampaignChanges { status: self.clone(), last: None }
+    }
+
     /// The present term, or `None` unless the candidate certainly leads.
     pub fn term(&self) -> Option<Term> {
         self.0.work().map(|work| work.term).filter(|term| term.is_valid())
@@ -104,6 +125,49 @@ impl CampaignStatus {
     }
 }
 
+/// A stream of a campaign's states. From [`CampaignStatus::changes`].
+#[derive(Debug)]
+pub struct CampaignChanges {
+    status: CampaignStatus,
+    last: Option<CampaignState>,
+}
+
+impl CampaignChanges {
+    /// Returns the present state first, and then each state that differs from the last one
+    /// returned. Returns `None` after [`CampaignState::Ended`]. Cancel safe.
+    pub async fn next(&mut self) -> Option<CampaignState> {
+        if matches!(self.last, Some(CampaignState::Ended { .. })) {
+            return None;
+        }
+        let shared = &self.status.0;
+        loop {
+            let changed = shared.changed.notified();
+            let state = self.status.state();
+            if self.last.as_ref() != Some(&state) {
+                return Some(self.last.insert(state).clone());
+            }
+            let outlived = async {
+                let Some(work) = shared.work() else { return pending().await };
+                work.term.lost().await;
+                sleep(RECHECK_PAUSE).await;
+            };
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = outlived => {}
+            }
+        }
+    }
+
+    /// Converts this into a [`futures::Stream`] of the same states.
+    pub fn into_stream(self) -> impl Stream<Item = CampaignState> {
+        futures::stream::unfold(self, |mut changes| async move {
+            let state = changes.next().await?;
+            Some((state, changes))
+        })
+    }
+}
+
 /// The campaign's own side of its status. Dropping it reports the end.
 #[derive(Debug, Default)]
 pub(super) struct Reporter(Arc<Shared>);
@@ -119,6 +183,7 @@ impl Reporter {
 
     pub(super) fn set_term(&self, term: Option<Term>) {
         *self.0.work.lock() = term.map(|term| Work { term, outlasts_loss: false, grace_ended: None });
+        self.0.changed.notify_waiters();
     }
 
     /// Awaits `work`, which a loss drops at its next `await` if it `is_interrupted`.

@@ -3,13 +3,18 @@
 use std::{
     cell::Cell,
     future::ready,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, anyhow};
+use futures::FutureExt as _;
 use ringfence_client::{CampaignState, Candidate, Client, Error, Loss, Term, WorkError};
 use ringfence_client_fake::{Node, builder, cluster, connected};
-use tokio::{sync::oneshot, time::sleep};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::sleep,
+};
 
 use crate::patience::{until, within};
 
@@ -177,4 +182,27 @@ async fn the_application_decides_for_each_of_its_errors() {
     let work = |_| ready(Err(errors.next().unwrap()));
     let campaign = candidate(&client).run_with(work, |error| error.is::<std::fmt::Error>());
     assert_eq!(within(campaign).await.unwrap_err().to_string(), "the leader's work failed: no disk");
+}
+
+#[tokio::test]
+async fn a_task_awaits_each_change_of_the_state() {
+    let (fake, _nodes, client) = connected().await;
+    let (candidate, mut stop) = stoppable(candidate(&client).interrupt(false));
+    let mut changes = candidate.status().changes();
+    let mut next = async || within(changes.next()).await;
+    assert_eq!(next().await, Some(CampaignState::Waiting));
+    let finish = Arc::new(Notify::new());
+    let finished = finish.clone();
+    tokio::spawn(candidate.while_leading(move |_| finished.clone().notified_owned().map(Ok)));
+    let leading = next().await;
+    assert_eq!(leading, Some(CampaignState::Leading { token: fake.queue(b"e")[0].token }));
+
+    fake.claim(&"e".into(), fake.open(0), &"".into(), &"".into()).unwrap();
+    fake.release(&"e".into(), |claim| claim.owner);
+    assert_eq!(next().await, Some(CampaignState::Hung));
+    finish.notify_one();
+    assert_eq!(next().await, Some(CampaignState::Waiting));
+    stop();
+    assert!(matches!(next().await, Some(CampaignState::Ended { .. })));
+    assert_eq!(next().await, None);
 }

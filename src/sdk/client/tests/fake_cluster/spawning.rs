@@ -41,6 +41,7 @@ fn spawned_calls() -> Vec<&'static str> {
             add_user(text, Some(text), &[]), change_roles(text, &[], &[]), set_password(text, None),
             change_password(text, text, text), delete_user(text), put_role(any()), delete_role(text);
         Backup => next();
+        CampaignChanges => next();
         Candidate => while_leading(|term| async move { ship(&term, text).await }),
             run(|term| async move { anyhow::Ok(drop(term.kv().put(text, text).await?)) }),
             run_with(|term| async move { ship(&term, text).await }, |error| error.to_string() == text);
