@@ -296,7 +296,7 @@ impl Candidate {
     {
         let term = Term::new(guard.handle());
         self.reporter.set_term(Some(term.clone()));
-        let work = self.reporter.running(Box::pin(async { work(term).await }), self.interrupts);
+        let work = self.reporter.running(Box::pin(async { work(term.clone()).await }), self.interrupts);
         let working = async {
             match self.interrupts || !guard.is_valid() {
                 true => match guard.while_held(work).await {
@@ -321,6 +321,7 @@ impl Candidate {
             ended = guard.supervise(working) => ended,
         };
         self.reporter.set_term(None);
+        term.log_resignation();
         ended.map_err(Failure::Panic)?
     }
 

@@ -42,7 +42,12 @@ impl Joining {
         let mut reported = began;
         loop {
             let error = match caught(Box::pin(self.attempt(request, &opened))).await.flatten() {
-                Ok(guard) => return Ok(guard),
+                Ok(guard) => {
+                    let (election, token) = (guard.label(), guard.token());
+                    let _ =
+                        caught(async { tracing::info!(?election, token, "the candidate has won, and leads") }).await;
+                    return Ok(guard);
+                }
                 Err(error) => error,
             };
             opened(None);

@@ -257,7 +257,10 @@ impl LeaderLatch {
     pub async fn step_down(&self) -> Result<()> {
         match self.shared.candidacy.get() {
             // The latch's background task sees the session end, and opens a new one.
-            Candidacy::Leading { guard, .. } => guard.session().close().await,
+            Candidacy::Leading { guard, term } => {
+                term.log_resignation();
+                guard.session().close().await
+            }
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
@@ -314,6 +317,9 @@ impl Shared {
 
     /// Ends the campaign, and returns the session that remains to be closed.
     fn close(&self, error: Option<Error>) -> Option<Session> {
+        if let Ok(term) = self.last_term() {
+            term.log_resignation();
+        }
         self.advance(Candidacy::Closed { error }, None)
     }
 

@@ -9,6 +9,7 @@ use crate::{
     api::copy,
     call::{Error, Result},
     recipes::held::HeldLock,
+    session::Loss,
 };
 
 /// One period of leadership, with all methods of a [`HeldLock`]. Cheap to clone. A term that has
@@ -23,6 +24,13 @@ pub struct Term {
 impl Term {
     pub(super) fn new(lock: HeldLock) -> Self {
         Self { lock, proclaiming: Arc::default() }
+    }
+
+    /// Logs that the candidate gives this term up, unless it has lost it.
+    pub(super) fn log_resignation(&self) {
+        if matches!(self.loss(), None | Some(Loss::Closed)) && self.claim_loss().is_none() {
+            tracing::info!(election = ?self.label(), token = self.token(), "the leader resigns");
+        }
     }
 
     /// Changes the value that observers see for this term. Retries through an outage. Values take

@@ -206,3 +206,21 @@ async fn a_task_awaits_each_change_of_the_state() {
     assert!(matches!(next().await, Some(CampaignState::Ended { .. })));
     assert_eq!(next().await, None);
 }
+
+#[tokio::test]
+async fn the_log_shows_each_term_and_warns_of_work_that_returns_at_once() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    // Other tests' threads could hide an event from a subscriber for this thread alone.
+    tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).with_ansi(false).init();
+    let (_fake, _nodes, client) = connected().await;
+    let mut results = vec![Err("enough".into()), Ok(())];
+    let candidate = client.election("logged").candidate().ttl(LONG_TTL);
+    within(candidate.while_leading(|_| ready(results.pop().unwrap()))).await.unwrap_err();
+    let latch = client.latch("logged").ttl(LONG_TTL).start();
+    within(latch.wait_for_term()).await.unwrap();
+    latch.close().await.unwrap();
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    let count = |words| log.lines().filter(|line| line.contains("\"logged\"") && line.contains(words)).count();
+    assert_eq!(["has won", "resigns", "returned at once"].map(count), [3, 3, 1], "{log}");
+}
