@@ -241,10 +241,10 @@ pub enum FenceError<E> {
     #[error(transparent)]
     Lock(Error),
     /// The connection isn't in a working transaction.
-    #[error("a fence needs an open transaction: {0}")]
+    #[error("a fence needs an open transaction")]
     NoTransaction(#[source] E),
     /// Any other error of the driver.
-    #[error("the fence's check failed: {0}")]
+    #[error("the fence's check failed")]
     Database(#[source] E),
     /// The database lacks the routine or its table.
     #[error("this database lacks ringfence_fence; install the output of `ringfence fence sql`")]

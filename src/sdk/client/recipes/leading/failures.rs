@@ -3,6 +3,8 @@
 //! The client recognises its own errors by their texts. Their type is often out of reach: both a
 //! boxed `anyhow::Error` and thiserror's `transparent` hide it from `downcast_ref` and `source`.
 
+use std::fmt;
+
 use crate::{
     call::{Error, Token},
     recipes::{held::Panic, queue::CONTENDED},
@@ -12,19 +14,36 @@ use crate::{
 /// Any error of a leader's work. `?` converts other errors to it, also those of `anyhow`.
 pub type WorkError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why a campaign has ended before its shutdown.
-#[derive(Debug, thiserror::Error)]
+/// Why a campaign has failed. Its text includes that of the error that it holds, so its `source` is
+/// that error's source.
+#[derive(Debug)]
 #[non_exhaustive]
 pub enum CampaignError {
     /// The candidate's name, TTL or value is invalid, or it lacks a right.
-    #[error("the candidate was refused: {0}")]
-    Refused(#[source] Error),
+    Refused(Error),
     /// The work has failed with this error.
-    #[error("the leader's work failed: {0}")]
-    Work(#[source] WorkError),
+    Work(WorkError),
     /// The work has panicked with this message.
-    #[error("the leader's work panicked: {0}")]
     Panicked(String),
+}
+
+impl fmt::Display for CampaignError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(error) => write!(formatter, "the candidate was refused: {error}"),
+            Self::Work(error) => write!(formatter, "the leader's work failed: {error}"),
+            Self::Panicked(message) => write!(formatter, "the leader's work panicked: {message}"),
+        }
+    }
+}
+
+impl std::error::Error for CampaignError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Work(error) => error.source(),
+            Self::Refused(_) | Self::Panicked(_) => None,
+        }
+    }
 }
 
 /// How a term's work has failed. `E` is its own error type.

@@ -9,7 +9,9 @@ use std::{
 
 use anyhow::{Context as _, anyhow};
 use futures::FutureExt as _;
-use ringfence_client::{CampaignState, Candidate, Client, Error, Loss, Term, WorkError};
+use ringfence_client::{
+    CampaignError, CampaignState, Candidate, Client, Error, Loss, Term, WorkError, fence::FenceError,
+};
 use ringfence_client_fake::{Node, builder, cluster, connected};
 use tokio::{
     sync::{Notify, oneshot},
@@ -223,4 +225,18 @@ async fn the_log_shows_each_term_and_warns_of_work_that_returns_at_once() {
     let log = std::fs::read_to_string(log.path()).unwrap();
     let count = |words| log.lines().filter(|line| line.contains("\"logged\"") && line.contains(words)).count();
     assert_eq!(["has won", "resigns", "returned at once"].map(count), [3, 3, 1], "{log}");
+}
+
+#[test]
+fn a_report_names_each_cause_once() {
+    let cause = || std::io::Error::other("no disk");
+    let reports = [
+        anyhow!(CampaignError::Work(cause().into())),
+        anyhow!(CampaignError::Work(FenceError::Database(cause()).into())),
+        anyhow!(CampaignError::Refused(Error::InvalidArgument { message: "no disk".to_owned() })),
+        anyhow!(FenceError::NoTransaction(cause())),
+    ];
+    for report in reports {
+        assert_eq!(format!("{report:#}").matches("no disk").count(), 1, "{report:#}");
+    }
 }
