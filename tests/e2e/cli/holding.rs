@@ -1,6 +1,6 @@
 //! Lock sets, hold limits and hand-overs on the command line.
 
-use std::{fs, process::Stdio};
+use std::{collections::BTreeSet, fs, process::Stdio};
 
 use ringfence_client::fence;
 use ringfence_harness::{
@@ -91,6 +91,27 @@ async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
     assert!(cli.text(&words("lock show e")).await.contains("priority 1"));
     drop(high);
     log_is("leading\nstopping\nleading\n").await;
+}
+
+#[tokio::test]
+async fn a_failing_command_ends_a_campaign_unless_it_keeps_going() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    for (option, last_step, code, terms) in [
+        ("", "exit 0", 7, 1),
+        ("--keep-going", "exit 0", 0, 2),
+        ("--keep-going", "kill -TERM $PPID; sleep 600", 143, 2),
+    ] {
+        let place = tempfile::tempdir().unwrap();
+        let line = format!("elect run e --value v --ttl 1h {option} -- sh -c");
+        let job = format!("echo $RINGFENCE_TOKEN; [ -e failed ] || {{ touch failed; exit 7; }}; {last_step}");
+        let mut command = cli.command(&[words(&line), vec![job.as_str()]].concat());
+        let output = within("the end", command.current_dir(&place).output()).await.unwrap();
+        let tokens: BTreeSet<_> = str::from_utf8(&output.stdout).unwrap().lines().collect();
+        assert_eq!((output.status.code(), tokens.len()), (Some(code), terms), "{output:?}");
+        assert_eq!(str::from_utf8(&output.stderr).unwrap().contains("exit code 7"), terms > 1, "{output:?}");
+        queue_has(&cluster, "e", 0, 0).await;
+    }
 }
 
 #[tokio::test]

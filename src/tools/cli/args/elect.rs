@@ -17,6 +17,9 @@ pub enum ElectCommand {
 If the candidate loses the leadership, it stops the command and campaigns again. It restarts the command in its next term.
 --wait limits each campaign; the exit code is then 75 if it led before. Otherwise `ringfence` ends with the command.
 
+With --keep-going, a command that fails ends only the term. The candidate resigns, pauses for 0.5s to 5s, and campaigns again.
+`ringfence` still ends when the command succeeds, or after a signal such as TERM or Ctrl-C.
+
 The command gets RINGFENCE_ELECTION (the name), RINGFENCE_TOKEN (the leader's fencing token), RINGFENCE_SESSION
 and RINGFENCE_ENDPOINTS. For the process group, signals and exit code 74, see `ringfence help lock run`.
 
@@ -26,6 +29,7 @@ command, resigns and campaigns again. Choose a time above the candidates' --ttl,
 Examples:
   ringfence elect run scheduler --value a --priority 10 --yield-after 30s -- ./scheduler
   ringfence elect run scheduler --value \"$(hostname):8080\" -- ./scheduler
+  ringfence elect run scheduler --value a --keep-going -- ./scheduler
   ringfence elect run scheduler --value a --wait 30s -- ./scheduler")]
     Run(ElectRunArgs),
     /// Print the leader's value; exit code 3 if there is no leader.
@@ -97,6 +101,9 @@ pub struct ElectRunArgs {
     /// Resign once a candidate with a higher priority has been next in line for this time.
     #[arg(long, value_name = "DURATION", requires = "priority", value_parser = duration)]
     pub yield_after: Option<Duration>,
+    /// Campaign again if the command fails, instead of exiting with its code.
+    #[arg(long)]
+    pub keep_going: bool,
     #[command(flatten)]
     pub hold: HoldArgs,
     #[command(flatten)]

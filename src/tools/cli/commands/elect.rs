@@ -10,8 +10,8 @@ use crate::args::ReadArgs;
 use crate::args::elect::{ElectCommand, ElectRunArgs, ProclaimArgs};
 use crate::child::environment;
 use crate::context::{Context, Done};
+use crate::holding::campaign;
 use crate::holding::claim_request::{Noun, Request};
-use crate::holding::hold;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::shapes;
@@ -38,7 +38,7 @@ async fn run_as_leader(context: &Context, args: ElectRunArgs) -> Done {
         yield_after: args.yield_after,
         ..Request::new(Noun::Leadership, &args.name, args.hold, program(&args.run.command))
     };
-    hold::run_command(context, &request, &args.run, environment::ELECTION).await
+    campaign::run(context, request, &args.run, args.keep_going).await
 }
 
 fn view_object(name: &str, view: &LeaderView) -> Object {

@@ -54,7 +54,9 @@ fn request<'a>(name: &'a str, args: &'a ModeArgs, hold: HoldArgs, purpose: Strin
 
 async fn run_under(context: &Context, args: LockRunArgs) -> Done {
     let request = request(&args.name, &args.mode, args.hold, program(&args.run.command));
-    hold::run_command(context, &request, &args.run, environment::LOCK).await
+    let mut signals = Signals::new()?;
+    let held = hold::acquire(context, &mut signals, &request).await?;
+    hold::run_command(context, held, &args.run, environment::LOCK, &mut signals).await?.done()
 }
 
 async fn acquire(context: &Context, args: LockAcquireArgs) -> Done {

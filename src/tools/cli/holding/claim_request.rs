@@ -49,6 +49,8 @@ pub struct Request<'a> {
     pub wait: Option<Duration>,
     pub priority: Option<u16>,
     pub yield_after: Option<Duration>,
+    /// The candidate has had a term, so a missing right is no mistake in its settings.
+    pub has_led: bool,
     /// The purpose to show in the session's owner description, such as the program's name.
     pub purpose: String,
 }
@@ -57,7 +59,19 @@ impl<'a> Request<'a> {
     /// Creates a request for an exclusive claim on one name, without a value.
     pub fn new(noun: Noun, name: &'a str, HoldArgs { lease, wait }: HoldArgs, purpose: String) -> Self {
         let mode = LockMode::Exclusive;
-        Self { noun, name, mode, others: &[], value: b"", lease, wait, priority: None, yield_after: None, purpose }
+        Self {
+            noun,
+            name,
+            mode,
+            others: &[],
+            value: b"",
+            lease,
+            wait,
+            priority: None,
+            yield_after: None,
+            has_led: false,
+            purpose,
+        }
     }
 
     /// All lock names, in the order of the command line.

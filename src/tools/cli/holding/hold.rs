@@ -230,36 +230,44 @@ pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
     environment
 }
 
-/// Runs a command while, and only while, the claim is held. Returns the command's exit code. A
-/// candidate that loses the leadership campaigns again, and restarts the command after winning.
-pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArgs, variable: &'static str) -> Done {
-    let mut signals = Signals::new()?;
-    let mut lost = None;
-    loop {
-        let held = match (acquire(context, &mut signals, request).await, lost) {
-            // If the new campaign fails, report the earlier loss of the leadership, which is the
-            // more useful error.
-            (Err(failure), Some(lost)) if [exit::NOT_GRANTED, exit::UNAVAILABLE].contains(&failure.code) => {
-                return Err(lost);
-            }
-            (held, _) => held?,
-        };
-        let end = match held.run(context, args, variable, &mut signals).await {
-            Ok(Ended::Exited(code)) => return held.give_up(context.output).await.map(|()| code),
-            Ok(Ended::Lost(end)) => end,
-            Err(failure) => {
+/// How a command under a claim has ended.
+pub enum Outcome {
+    /// The command exited with this code. The result is that of the claim's release.
+    Exited(u8, Result<(), Failure>),
+    /// This program stopped the command, because the claim was lost or handed over.
+    Stopped(Failure),
+}
+
+impl Outcome {
+    /// The result of a program that ends with its command.
+    pub fn done(self) -> Done {
+        match self {
+            Self::Exited(code, released) => released.map(|()| code),
+            Self::Stopped(failure) => Err(failure),
+        }
+    }
+}
+
+/// Runs a command while, and only while, the claim is held. Then gives the claim up.
+pub async fn run_command(
+    context: &Context,
+    held: Held,
+    args: &RunArgs,
+    variable: &'static str,
+    signals: &mut Signals,
+) -> Result<Outcome, Failure> {
+    match held.run(context, args, variable, signals).await {
+        Ok(Ended::Exited(code)) => Ok(Outcome::Exited(code, held.give_up(context.output).await)),
+        Ok(Ended::Lost(end)) => {
+            let failure = held.failure(&end);
+            if end.leaves_session() {
                 let _ = held.give_up(context.output).await;
-                return Err(failure);
             }
-        };
-        let failure = held.failure(&end);
-        if end.leaves_session() {
+            Ok(Outcome::Stopped(failure))
+        }
+        Err(failure) => {
             let _ = held.give_up(context.output).await;
+            Err(failure)
         }
-        if request.noun != Noun::Leadership || signals.asked_to_end() {
-            return Err(failure);
-        }
-        context.output.warn(&format!("{}; it campaigns again", failure.message));
-        lost = Some(failure);
     }
 }

@@ -150,7 +150,8 @@ impl Wait<'_> {
     fn refused(&self, error: Error) -> Miss {
         let is_candidate = self.request.noun == Noun::Leadership && self.context.was_answered();
         let is_refusal = matches!(error, Error::Refused { .. } | Error::Untrusted { .. });
-        if is_candidate && is_refusal && !error.ends_campaign(self.began.elapsed()) {
+        let age = if self.request.has_led { Duration::MAX } else { self.began.elapsed() };
+        if is_candidate && is_refusal && !error.ends_campaign(age) {
             return Miss::Refused(error);
         }
         Miss::Fatal(self.not_granted(error))
