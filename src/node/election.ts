@@ -1,7 +1,14 @@
 // Elections, for candidates and observers.
 
 import { call, callUntil, type Handle } from "./engine";
-import { LockLostError, SessionLostError, UnavailableError, UnknownOutcomeError } from "./errors";
+import {
+  LockLostError,
+  RefusedError,
+  SessionLostError,
+  UnavailableError,
+  UnknownOutcomeError,
+  UntrustedError,
+} from "./errors";
 import { entryOf, Lock, watched, type Grant } from "./locks";
 import {
   checked,
@@ -52,9 +59,11 @@ function leaves(error: unknown): unknown[] {
   return wrapper.errors.flatMap(leaves);
 }
 
+/** A refused login or certificate counts as an outage, because both get renewed. */
 function isOutageOrLoss(error: unknown): error is Error {
-  const kinds = [UnavailableError, UnknownOutcomeError, LockLostError, SessionLostError];
-  return kinds.some((kind) => error instanceof kind);
+  if (error instanceof RefusedError) return error.reason === "UNIDENTIFIED";
+  const outages = [UnavailableError, UnknownOutcomeError, UntrustedError];
+  return [...outages, LockLostError, SessionLostError].some((kind) => error instanceof kind);
 }
 
 /**

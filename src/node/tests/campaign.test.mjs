@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { Client, LockHeldError, LockLostError, UnavailableError } from "ringfence";
+import { Client, LockHeldError, LockLostError, RefusedError, UnavailableError } from "ringfence";
 import { TestServer } from "ringfence/testing";
 
 // Longer than the tests may take, so no term ends by itself.
@@ -30,17 +30,19 @@ test("an outage or a nested loss ends only the term", async (context) => {
     () => Promise.any([client.once("job", { ttl }, loses)]),
     () => client.lock("job", { ttl }).then(loses),
     () => server.outage(() => impatient.kv.get("key")),
+    () => Promise.reject(new RefusedError("the token has expired", "UNIDENTIFIED")),
     () => Promise.reject(new SyntaxError("the last term")),
   ];
   const campaign = lead(() => jobs.shift()());
   await assert.rejects(campaign, SyntaxError);
-  assert.equal(mock.calls.filter((call) => /ended a term/.test(call.arguments[0])).length, 4);
+  assert.equal(mock.calls.filter((call) => /ended a term/.test(call.arguments[0])).length, 5);
 });
 
 test("other errors reach the caller", async () => {
   const cause = new UnavailableError("no member answers", "unavailable");
   for (const error of [
     new LockHeldError("another has it", "lock_held"),
+    new RefusedError("it lacks a right", "FORBIDDEN"),
     new Error("the program's own", { cause }),
     new AggregateError([cause, new Error("the program's own")]),
     AbortSignal.abort().reason,

@@ -16,10 +16,12 @@ from ._types import Data, Seconds
 from .errors import (
     ForkedError,
     LockLostError,
+    RefusedError,
     RingfenceError,
     SessionLostError,
     UnavailableError,
     UnknownOutcomeError,
+    UntrustedError,
     _unwrap,
 )
 
@@ -34,7 +36,7 @@ Names: TypeAlias = Iterable[Data] | Callable[..., Iterable[Data]]
 
 # The code of the error that tells a leader to stop, while it can still write.
 HANDED_OVER = "handed_over"
-_OUTAGES_AND_LOSSES = (UnavailableError, UnknownOutcomeError, LockLostError, SessionLostError)
+_OUTAGES = (UnavailableError, UnknownOutcomeError, UntrustedError)
 _NESTED = (
     "this thread or task waits for the lock %r while it holds it; "
     "locks aren't reentrant, so pass the lock on"
@@ -365,7 +367,7 @@ class BaseTerm(BaseLock):
 
     def _absorb(self, error: BaseException | None) -> bool:
         self._has_failed = isinstance(error, Exception)
-        if error is None or not all(isinstance(one, _OUTAGES_AND_LOSSES) for one in _leaves(error)):
+        if error is None or not all(map(_is_outage_or_loss, _leaves(error))):
             return False
         self._failures = frozenset(map(str, _leaves(error)))
         # A loss names its token or session. If it recurs, that lock or session comes from outside
@@ -436,6 +438,12 @@ def _leaves(error: BaseException) -> list[BaseException]:
     if isinstance(error, BaseExceptionGroup):
         return [leaf for one in error.exceptions for leaf in _leaves(one)]
     return [error]
+
+
+def _is_outage_or_loss(error: BaseException) -> bool:
+    """A refused login or certificate counts as an outage, because both get renewed."""
+    is_login = isinstance(error, RefusedError) and error.reason == "UNIDENTIFIED"
+    return is_login or isinstance(error, (*_OUTAGES, LockLostError, SessionLostError))
 
 
 def _is_greenlet_exit(error: BaseException) -> bool:

@@ -98,3 +98,13 @@ def test_a_block_that_ends_at_once_causes_a_pause_and_a_warning(client, name, ca
     # A slow machine only makes the pauses longer.
     assert starts[2] - starts[0] >= 0.2
     until(lambda: "returned at once" in caplog.text)
+
+
+def test_a_refused_login_ends_only_the_term(client, name):
+    refusal = ringfence.RefusedError("the token has expired")
+    refusal.code = "UNIDENTIFIED"
+    terms = client.election(name).lead(ttl=LONG_TTL)
+    with next(terms):
+        raise refusal
+    with next(terms) as term:
+        assert term.held
