@@ -1,5 +1,6 @@
 // Elections, for candidates and observers.
 
+import { inspect } from "node:util";
 import { call, callUntil, type Handle } from "./engine";
 import {
   LockLostError,
@@ -16,6 +17,7 @@ import {
   type Abortable,
   type Data,
   type LeadOptions,
+  type WhileLeadingOptions,
   type Work,
 } from "./options";
 import { follow } from "./streams";
@@ -67,18 +69,28 @@ function isOutageOrLoss(error: unknown): error is Error {
 }
 
 /**
- * Rethrows an error that must end the campaign. Otherwise returns its messages. `earlier` has those
- * of the term before.
+ * Rethrows an error that must end the campaign. Otherwise returns the messages of its outages and
+ * losses. `earlier` has those of the term before.
  */
-function absorb(error: unknown, earlier: string[]): string[] {
+async function absorb(
+  error: unknown,
+  earlier: string[],
+  keepGoing: WhileLeadingOptions["keepGoing"],
+): Promise<string[]> {
   const errors = leaves(error);
-  if (!errors.every(isOutageOrLoss)) throw error;
-  const failures = errors.map(({ message }) => message);
+  const failures = errors.every(isOutageOrLoss) ? errors.map(({ message }) => message) : [];
   // A loss names its token or session. If it recurs, that lock or session comes from outside the
   // campaign, and would end every term.
-  if (failures.some((one) => one.includes(" was lost: ") && earlier.includes(one))) throw error;
-  const warning = `an outage or a loss ended a term: ${failures.join("; ")}`;
-  process.emitWarning(warning, "RingfenceWarning");
+  const recurs = failures.some((one) => one.includes(" was lost: ") && earlier.includes(one));
+  if (failures.length > 0 && !recurs) {
+    const warning = `an outage or a loss ended a term: ${failures.join("; ")}`;
+    process.emitWarning(warning, "RingfenceWarning");
+  } else if (typeof keepGoing === "function" ? await keepGoing(error) : keepGoing) {
+    const warning = "an error ended a term; the campaign goes on";
+    process.emitWarning(warning, { type: "RingfenceWarning", detail: inspect(error) });
+  } else {
+    throw error;
+  }
   return failures;
 }
 
@@ -90,18 +102,23 @@ export class Election {
 
   /**
    * Runs `work` in each term of `lead`. Ringfence's own outage and loss errors end only the term,
-   * as does any error after the term's loss.
+   * as does any error after the term's loss. See `keepGoing` for the others.
    */
-  async whileLeading(...args: Work<LeadOptions, Term, unknown>): Promise<void> {
-    const [options, work] = splitWork(args);
-    const failures: string[] = [];
-    for await (const term of this.terms(options, () => failures.length > 0)) {
-      const earlier = failures.splice(0);
+  async whileLeading(...args: Work<WhileLeadingOptions, Term, unknown>): Promise<void> {
+    const [{ keepGoing = false, ...options }, work] = splitWork(args);
+    if (typeof keepGoing !== "boolean" && typeof keepGoing !== "function") {
+      throw new TypeError("`keepGoing` must be a boolean or a function");
+    }
+    // These are null unless an error has ended the last term.
+    let failures: string[] | null = null;
+    for await (const term of this.terms(options, () => failures !== null)) {
+      const earlier: string[] = failures ?? [];
+      failures = null;
       try {
         await watched(term, work);
       } catch (error) {
         if (!isOver(error, term)) {
-          failures.push(...absorb(error, earlier));
+          failures = await absorb(error, earlier, keepGoing);
         } else if (!isExpected(error, term)) {
           process.emitWarning(`an error ended a term that was over: ${error}`, "RingfenceWarning");
         }

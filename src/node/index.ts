@@ -24,6 +24,7 @@ export type {
   PutOptions,
   SessionOptions,
   WatchOptions,
+  WhileLeadingOptions,
 } from "./options";
 export type { Change, Delete, Put, State } from "./streams";
 export * from "./txn";

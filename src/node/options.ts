@@ -66,6 +66,14 @@ export interface LeadOptions extends LeaseOptions {
   signal?: AbortSignal;
 }
 
+export interface WhileLeadingOptions extends LeadOptions {
+  /**
+   * True makes any error of the work a warning that ends only the term. A function decides that for
+   * each error that would end the campaign.
+   */
+  keepGoing?: boolean | ((error: unknown) => boolean | PromiseLike<boolean>);
+}
+
 export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
   /** Milliseconds for which the cluster remembers the run. Default: 7 days. */
   keep?: number;

@@ -71,3 +71,17 @@ test("work that returns at once causes a pause and a warning", async () => {
   assert.ok(starts[2] - starts[0] >= 200, String(starts));
   assert.match((await warned)[0].message, /returned at once/);
 });
+
+test("a candidate that keeps going warns of each error, or asks the program", async (context) => {
+  const { mock } = context.mock.method(process, "emitWarning", () => {});
+  const errors = [new Error("the database is down"), new SyntaxError(), new RangeError()];
+  const stop = new AbortController();
+  const work = () => (errors.length === 2 ? stop.abort() : Promise.reject(errors.shift()));
+  await client.election("boss").whileLeading({ ttl, signal: stop.signal, keepGoing: true }, work);
+  assert.match(mock.calls[0].arguments[1].detail, /Error: the database is down/);
+
+  const keepGoing = async (error) => error instanceof SyntaxError;
+  const fails = () => Promise.reject(errors.shift());
+  await assert.rejects(client.election("boss").whileLeading({ ttl, keepGoing }, fails), RangeError);
+  await assert.rejects(client.election("boss").whileLeading({ keepGoing: "no" }, fails), TypeError);
+});

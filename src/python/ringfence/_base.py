@@ -6,7 +6,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from types import AsyncGeneratorType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
@@ -29,6 +29,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 File: TypeAlias = str | os.PathLike[str]
 OnLost: TypeAlias = Callable[[RingfenceError], object]
+KeepGoing: TypeAlias = bool | Callable[[Exception], bool]
 Target: TypeAlias = Callable[[], Handle]
 # A decorator's lock may take its names from the arguments of each call.
 Name: TypeAlias = Data | Callable[..., Data]
@@ -275,7 +276,7 @@ class BaseHold:
         if not ours and not isinstance(error, Exception | Interrupted):
             return
         for replaced in errors_since(self._earlier_error, error):
-            if isinstance(replaced, SystemExit | KeyboardInterrupt) or _is_greenlet_exit(replaced):
+            if _is_exit(replaced):
                 raise replaced from None
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
@@ -285,7 +286,7 @@ class BaseHold:
         """
         raise NotImplementedError
 
-    def _absorb(self, error: BaseException | None) -> bool:
+    def _absorb(self, error: BaseException | None, is_cancelled: bool = False) -> bool:
         """Ends a block without a loss. Returns True to suppress `error`, the block's exception."""
         return False
 
@@ -358,24 +359,47 @@ class BaseTerm(BaseLock):
     _earlier_failures: frozenset[str] = frozenset()
     # The block has raised while it led, even if the program catches that around the block.
     _has_failed = False
+    _keep_going: KeepGoing = False
+
+    def _keeping_going(self, keep_going: KeepGoing) -> Self:
+        # An exception's class is callable too, and would say yes to every error.
+        is_function = callable(keep_going) and not isinstance(keep_going, type)
+        if not is_function and not isinstance(keep_going, bool):
+            raise TypeError(f"`keep_going` must be a boolean or a function, not {keep_going!r}")
+        self._keep_going = keep_going
+        return self
 
     def _next(self) -> Self:
         """Returns the candidate's next term, which hasn't been taken."""
         term = self._fresh({"earlier": self._target(), "has_failed": self._has_failed})
         term._earlier_failures = self._failures
-        return term
+        return term._keeping_going(self._keep_going)
 
-    def _absorb(self, error: BaseException | None) -> bool:
-        self._has_failed = isinstance(error, Exception)
-        if error is None or not all(map(_is_outage_or_loss, _leaves(error))):
+    def _absorb(self, error: BaseException | None, is_cancelled: bool = False) -> bool:
+        if not isinstance(error, Exception):
             return False
-        self._failures = frozenset(map(str, _leaves(error)))
-        # A loss names its token or session. If it recurs, that lock or session comes from outside
-        # the campaign, and would end every term.
-        if any(" was lost: " in one for one in self._failures & self._earlier_failures):
+        self._has_failed = True
+        if all(map(_is_outage_or_loss, _leaves(error))):
+            self._failures = frozenset(map(str, _leaves(error)))
+            # A loss names its token or session. If it recurs, that lock or session comes from
+            # outside the campaign, and would end every term.
+            if not any(" was lost: " in one for one in self._failures & self._earlier_failures):
+                texts = "; ".join(sorted(self._failures))
+                logger().warning("an outage or a loss ended a term: %s", texts)
+                return True
+        # No later term would make up for a last save that has failed.
+        is_last = is_cancelled or any(map(_is_exit, errors_since(self._earlier_error, error)))
+        if is_last or not self._goes_on_after(error):
             return False
-        logger().warning("an outage or a loss ended a term: %s", "; ".join(sorted(self._failures)))
+        logger().warning("an error ended a term; the campaign goes on", exc_info=error)
         return True
+
+    def _goes_on_after(self, error: Exception) -> bool:
+        answer: object = self._keep_going(error) if callable(self._keep_going) else self._keep_going
+        if isinstance(answer, CoroutineType):
+            answer.close()
+            raise TypeError("`keep_going` is asynchronous; pass a plain function")
+        return bool(answer)
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         if ours or error is None:
@@ -446,8 +470,9 @@ def _is_outage_or_loss(error: BaseException) -> bool:
     return is_login or isinstance(error, (*_OUTAGES, LockLostError, SessionLostError))
 
 
-def _is_greenlet_exit(error: BaseException) -> bool:
-    return type(error).__name__ == "GreenletExit"
+def _is_exit(error: BaseException) -> bool:
+    is_greenlets = type(error).__name__ == "GreenletExit"
+    return is_greenlets or isinstance(error, SystemExit | KeyboardInterrupt)
 
 
 def check_ran(result: object) -> None:

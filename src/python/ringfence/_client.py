@@ -6,6 +6,7 @@ from typing import Any, Self, cast, overload
 from ._base import (
     BaseClient,
     BaseSession,
+    KeepGoing,
     Name,
     Names,
     OnLost,
@@ -93,17 +94,21 @@ class Election:
         owner: str | None = None,
         interrupt: bool = True,
         on_lost: OnLost | None = None,
+        keep_going: KeepGoing = False,
     ) -> Generator[Term, None, None]:
         """Yields a term whenever this candidate leads, until the client is closed.
 
         The candidate resigns at the end of each round, and campaigns again through any outage.
         Observers see `value`. Of the candidates that wait, the one with the highest `priority`
         leads next. A term ends once a candidate with a higher one has waited for `yield_after`.
-        The other arguments are those of `Client.lock`.
+        With `keep_going`, any `Exception` in a term's block is logged, and ends only the term. A
+        function decides that for each error that would end the campaign. The other arguments are
+        those of `Client.lock`.
         """
         options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
         options |= dict(priority=priority, yield_after=yield_after)
         term = Term("campaign", self._target, on_lost, interrupt, **options)
+        term._keeping_going(keep_going)
         while True:
             try:
                 try:

@@ -6,7 +6,9 @@ import time
 import pytest
 
 import ringfence
+import ringfence.aio
 from support import LONG_TTL, revoke, until
+from testbed import PATIENCE_S
 
 
 def test_an_outage_or_a_nested_loss_ends_only_the_term(ringfence_server, caplog):
@@ -108,3 +110,59 @@ def test_a_refused_login_ends_only_the_term(client, name):
         raise refusal
     with next(terms) as term:
         assert term.held
+
+
+def test_a_candidate_that_keeps_going_logs_each_error(client, name, caplog):
+    errors = [SystemExit(), ConnectionError("the database is down")]
+    terms = client.election(name).lead(ttl=LONG_TTL, keep_going=True)
+    with next(terms):
+        raise errors.pop()
+    with pytest.raises(SystemExit), next(terms):
+        raise errors.pop()
+    assert "ConnectionError: the database is down" in caplog.text
+
+
+def test_the_program_decides_for_each_of_its_errors(cluster, name):
+    errors, asked = [KeyError(), ringfence.UnavailableError(), ConnectionError()], []
+
+    def decide(error):
+        asked.append(type(error))
+        return isinstance(error, ConnectionError)
+
+    async def lead():
+        async with ringfence.aio.Client(timeout=PATIENCE_S) as client:
+            async for term in client.election(name).lead(ttl=LONG_TTL, keep_going=decide):
+                async with term:
+                    raise errors.pop()
+
+    with pytest.raises(KeyError):
+        asyncio.run(lead())
+    assert asked == [ConnectionError, KeyError]
+
+
+@pytest.mark.parametrize("keep_going", [OSError, (OSError,), "no", None])
+def test_keep_going_takes_a_boolean_or_a_function(client, name, keep_going):
+    with pytest.raises(TypeError, match="keep_going"):
+        next(client.election(name).lead(keep_going=keep_going))
+
+
+def test_a_last_save_that_fails_reaches_the_caller(client, name):
+    terms = client.election(name).lead(ttl=LONG_TTL, keep_going=True)
+    with pytest.raises(ConnectionError), next(terms):
+        try:
+            raise SystemExit
+        finally:
+            raise ConnectionError
+
+    async def lead():
+        async with ringfence.aio.Client(timeout=PATIENCE_S) as client:
+            async for term in client.election(name).lead(ttl=LONG_TTL, keep_going=True):
+                async with term:
+                    asyncio.current_task().cancel()
+                    try:
+                        await term.sleep()
+                    finally:
+                        raise ConnectionError
+
+    with pytest.raises(ConnectionError):
+        asyncio.run(lead())

@@ -113,10 +113,10 @@ class Hold(BaseHold):
             await self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        if loss is None and not self._absorb(error):
+        is_cancelled = task is not None and task.cancelling() > self._cancellations_before
+        if loss is None and not self._absorb(error, is_cancelled):
             return False
         self._resume_exit(error, ours)
-        is_cancelled = task and task.cancelling() > self._cancellations_before
         has_swallowed = error is None and self._cancellation is not None
         if is_cancelled and (isinstance(error, Exception) or has_swallowed):
             # An error has replaced the program's own cancellation, as in a `finally`, or the block
