@@ -61,6 +61,18 @@ function leaves(error: unknown): unknown[] {
   return wrapper.errors.flatMap(leaves);
 }
 
+/** True if the error only passes on the abort of the term's signal, or the client's close. */
+function isAbort(error: unknown, term: Term): boolean {
+  const { controller, loss } = entryOf(term);
+  const { name, code, cause } = (error ?? {}) as Partial<Error> & { code?: unknown };
+  const reasons = [controller.signal.reason, loss].filter((reason) => reason !== undefined);
+  if (reasons.includes(error) || reasons.includes(cause)) return true;
+  // The last of these is axios' code for an abort.
+  if (name === "AbortError" || code === "handed_over" || code === "ERR_CANCELED") return true;
+  const wrapped = leaves(error);
+  return !wrapped.includes(error) && wrapped.every((one) => isAbort(one, term));
+}
+
 /** A refused login or certificate counts as an outage, because both get renewed. */
 function isOutageOrLoss(error: unknown): error is Error {
   if (error instanceof RefusedError) return error.reason === "UNIDENTIFIED";
@@ -102,7 +114,8 @@ export class Election {
 
   /**
    * Runs `work` in each term of `lead`. Ringfence's own outage and loss errors end only the term,
-   * as does any error after the term's loss. See `keepGoing` for the others.
+   * as does any error after the term's loss. See `keepGoing` for the others. After `signal` has
+   * aborted, the call rejects with any error but that abort.
    */
   async whileLeading(...args: Work<WhileLeadingOptions, Term, unknown>): Promise<void> {
     const [{ keepGoing = false, ...options }, work] = splitWork(args);
@@ -117,6 +130,8 @@ export class Election {
       try {
         await watched(term, work);
       } catch (error) {
+        // No later term would make up for a last save that has failed.
+        if (options.signal?.aborted && !isAbort(error, term)) throw error;
         if (!isOver(error, term)) {
           failures = await absorb(error, earlier, keepGoing);
         } else if (!isExpected(error, term)) {

@@ -85,3 +85,18 @@ test("a candidate that keeps going warns of each error, or asks the program", as
   await assert.rejects(client.election("boss").whileLeading({ ttl, keepGoing }, fails), RangeError);
   await assert.rejects(client.election("boss").whileLeading({ keepGoing: "no" }, fails), TypeError);
 });
+
+test("after an abort, only a failed save rejects", async () => {
+  const stopped = (work) => {
+    const stop = new AbortController();
+    const options = { ttl, signal: stop.signal, keepGoing: true };
+    return client.election("boss").whileLeading(options, (term) => (stop.abort(), work(term)));
+  };
+  await stopped((term) => term.sleep());
+  await stopped((term) => Promise.any([setTimeout(ttl, null, { signal: term.signal })]));
+  await stopped((term) => term.kv.put("cursor", "saved"));
+  const failsToSave = () => Promise.reject(new SyntaxError());
+  await assert.rejects(stopped(failsToSave), SyntaxError);
+  const savesTooLate = (term) => server.lose(term).then(() => term.kv.put("cursor", "late"));
+  await assert.rejects(stopped(savesTooLate), LockLostError);
+});
