@@ -114,6 +114,8 @@ abstract class Hold {
       isSignalTaken: false,
     };
     entries.set(handle, this.#entry);
+    // The engine gives up a grant that nothing checks.
+    engine().check(handle);
     setMaxListeners(Infinity, controller.signal);
     const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
     void inBackground("stopping", { on: handle })

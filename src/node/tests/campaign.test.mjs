@@ -1,6 +1,7 @@
 // Ringfence's own outage and loss errors end a term. Other errors end the campaign.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -99,4 +100,16 @@ test("after an abort, only a failed save rejects", async () => {
   await assert.rejects(stopped(failsToSave), SyntaxError);
   const savesTooLate = (term) => server.lose(term).then(() => term.kv.put("cursor", "late"));
   await assert.rejects(stopped(savesTooLate), LockLostError);
+});
+
+test("a grant that a blocked event loop never takes goes to the next waiter", async () => {
+  const holder = await client.lock("job", { ttl });
+  const waiter = client.lock("job", { ttl: 1_000 });
+  while ((await client.kv.list("job/")).length < 2) await setTimeout(10);
+  const released = holder.release();
+  const rival = `const { Client } = require("ringfence");
+    new Client({ endpoints: "${server.endpoint}" }).withLock("job", () => {});`;
+  execFileSync(process.execPath, ["-e", rival], { timeout: 120_000 });
+  await released;
+  await waiter;
 });

@@ -3,7 +3,7 @@
 
 use std::{
     future::pending,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -66,7 +66,7 @@ impl Hold {
         };
         let (end, work) = (watch::Sender::new(None), watch::Sender::new(Work::Idle));
         let (is_handing_over, is_given_up) = (watch::Sender::new(false), watch::Sender::new(false));
-        let state = State { end, work, is_handing_over, is_given_up, subject };
+        let state = State { end, work, is_handing_over, is_given_up, is_seen: Arc::default(), subject };
         let (report, released) = watch::channel(None);
         let mut endings = vec![(connection.scope.join(), CLIENT_CLOSED)];
         endings.extend(parent.map(|parent| (parent.scope.join(), SESSION_ENDED)));
@@ -129,6 +129,7 @@ impl Hold {
     /// Fails unless the lock or session is still held. Also compares the lease with the clock: if
     /// the process was paused, the keeper task may not have noticed the expiry yet.
     pub fn check(&self) -> Result<()> {
+        self.state.is_seen.store(true, Ordering::SeqCst);
         let end = *self.state.end.borrow();
         match end {
             Some(end) => Err(self.state.failure(end)),

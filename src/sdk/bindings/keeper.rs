@@ -4,7 +4,16 @@
 //! then reports the loss to the program at once, but releases the lock only after the [`Work`] has
 //! ended.
 
-use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{FutureExt as _, future::select_all};
 use parking_lot::Mutex;
@@ -22,10 +31,13 @@ use crate::{
 const LAPSED: &str = "its lease ran out before the cluster confirmed a renewal";
 const HELD_TOO_LONG: &str = "it was held for longer than its limit";
 const YIELDED: &str = "it took too long to yield to a candidate with a higher priority";
+const UNSEEN: &str = "the program was blocked for six TTLs after the grant";
 const PANICKED: &str = "the task that watches it has panicked";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
+/// A program that doesn't take its grant within this many TTLs counts as hung, as in Rust.
+const UNSEEN_TTLS_MAX: u32 = 6;
 
 pub fn cause(loss: Loss) -> &'static str {
     match loss {
@@ -84,6 +96,8 @@ pub struct State {
     pub is_handing_over: watch::Sender<bool>,
     /// The package has released or dropped the hold.
     pub is_given_up: watch::Sender<bool>,
+    /// The package has checked the hold, so the program knows of its grant.
+    pub is_seen: Arc<AtomicBool>,
     /// The template for the hold's errors. Its message only names the lock or session; `failure`
     /// appends the cause.
     pub subject: Failure,
@@ -99,6 +113,20 @@ impl State {
     pub async fn ended(&self) -> End {
         let end = self.end.subscribe().wait_for(Option::is_some).await.ok().and_then(|end| *end);
         end.expect("`self` keeps the channel open")
+    }
+
+    /// Ends the hold if the program doesn't see its grant in time, as with a blocked event loop.
+    async fn end_if_unseen(&self, ttl: Duration) -> End {
+        sleep(ttl.saturating_mul(UNSEEN_TTLS_MAX)).await;
+        // A check sets the flag before it reads `end`, so no work begins under a lock that this ends.
+        self.end.send_if_modified(|end| {
+            let is_unseen = end.is_none() && !self.is_seen.load(Ordering::SeqCst);
+            if is_unseen {
+                *end = Some(End::Lost(UNSEEN));
+            }
+            is_unseen
+        });
+        self.ended().await
     }
 
     /// Waits until the work has stopped. Work whose state is unknown gets at most `ttl`.
@@ -153,6 +181,7 @@ impl Keeper {
         let end = self.state.end(tokio::select! {
             biased;
             end = self.state.ended() => end,
+            end = self.state.end_if_unseen(owned.session().ttl()), if matches!(owned, Owned::Lock(..)) => end,
             cause = first_ending(&mut self.endings) => End::Lost(cause),
             loss = AssertUnwindSafe(owned.lost()).catch_unwind() => End::Lost(loss.map_or(PANICKED, cause)),
             yielded = AssertUnwindSafe(owned.hand_over(&self.state)).catch_unwind() => {
