@@ -6,7 +6,9 @@ mod candidate;
 use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, future::try_join_all};
-use ringfence_client::{CampaignError, Candidate, Client, Error, HeldLock, Result, Term, WatchItem, WatchOptions};
+use ringfence_client::{
+    CampaignError, Candidate, Client, Error, HeldLock, Result, Term, WatchItem, WatchOptions, WorkError,
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, stdin},
@@ -57,6 +59,8 @@ impl Job {
             "lead" => describe_campaign(self.lead().await),
             "once" => describe(self.once().await),
             "serve" => describe_campaign(self.serve().await),
+            "batch" => describe_campaign(self.batch().await),
+            "hang" => describe(self.hang().await),
             "deploy" => {
                 // With worker threads, a flush can overtake the client's other tasks.
                 let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -136,12 +140,55 @@ impl Job {
         let lead = |term: Term| async move {
             say(&self.command, "acquired", term.token());
             let _stopped = SaysStopped(&self.command);
-            Ok(self.step(&term).await?)
+            self.step(&term).await
         };
-        self.candidate("").while_leading(lead).await
+        let candidate = self.candidate("");
+        let mut errors = 0;
+        let twice = |_: &WorkError| {
+            errors += 1;
+            errors <= 2
+        };
+        match text(&self.command, "on_error") {
+            "continue" => candidate.keep_going().while_leading(lead).await,
+            "twice" => candidate.run_with(lead, twice).await,
+            _ => candidate.while_leading(lead).await,
+        }
     }
 
-    async fn step(&self, term: &Term) -> Result<()> {
+    async fn batch(&mut self) -> Result<(), CampaignError> {
+        let stop = &Arc::new(Notify::new());
+        let candidate = self.candidate("").interrupt(false).until(stop.clone().notified_owned());
+        let command = &self.command;
+        let inbox = &Mutex::new(&mut self.inbox);
+        let lead = |term: Term| async move {
+            say(command, "acquired", term.token());
+            while text(&inbox.lock().await.recv().await.unwrap_or_default(), "do") == "cancel" {
+                stop.notify_one();
+                term.stopping().await;
+                say(command, "stopping", true);
+            }
+            term.kv().put(format!("{}-cursor", text(command, "name")), "saved").await.map(drop)
+        };
+        candidate.run(lead).await
+    }
+
+    async fn hang(&mut self) -> Result<()> {
+        let lock = self.client.lock(text(&self.command, "name")).ttl(self.millis("ttl"));
+        let lock = lock.max_hold(self.millis("limit"));
+        let command = &self.command;
+        let inbox = &Mutex::new(&mut self.inbox);
+        let job = |lock: HeldLock| async move {
+            say(command, "acquired", lock.token());
+            inbox.lock().await.recv().await;
+            say(command, "working", true);
+            loop {
+                std::thread::park();
+            }
+        };
+        tokio::join!(lock.clone().run(job), lock.run(job)).0
+    }
+
+    async fn step(&self, term: &Term) -> Result<(), WorkError> {
         let limit = self.millis(if self.command["limit"].is_null() { "ttl" } else { "limit" });
         let name = format!("{}-job", text(&self.command, "name"));
         let job = |_| {
@@ -149,8 +196,19 @@ impl Job {
             pending::<Result<()>>()
         };
         match text(&self.command, "value") {
-            "fail" => return Err(job_failed()),
-            "once" => return self.client.once(name).with_lock(|lock| lock.ttl(limit)).run(job).await.map(drop),
+            "fail" => return Err(job_failed().into()),
+            "return" => return Ok(()),
+            "once" => return Ok(self.client.once(name).with_lock(|lock| lock.ttl(limit)).run(job).await.map(drop)?),
+            "guard" => {
+                let guard = self.client.lock(name).ttl(limit).acquire().await?;
+                say(&self.command, "working", true);
+                return Err(guard.lost().await.into());
+            }
+            "write" => loop {
+                term.kv().put(format!("{}-key", text(&self.command, "name")), "").await?;
+                say(&self.command, "working", true);
+                term.sleep(Duration::from_millis(100)).await?;
+            },
             "read" => {
                 say(&self.command, "working", true);
                 loop {
@@ -161,7 +219,7 @@ impl Job {
             "swallow" => drop(term.stopping().await),
             _ => {}
         }
-        self.client.lock(name).ttl(limit).run(job).await
+        Ok(self.client.lock(name).ttl(limit).run(job).await?)
     }
 
     async fn watch(&mut self) -> Result<()> {
@@ -231,17 +289,18 @@ fn tasks_and_threads() -> std::io::Result<usize> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> std::result::Result<(), ringfence_client::WorkError> {
+async fn main() -> Result<(), WorkError> {
     if let Some(database) = std::env::args().nth(1) {
         return candidate::run(&database).await;
     }
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::WARN).init();
     let mut client = Some(Client::from_environment()?.with_deadline(Duration::from_mins(1)));
     let mut jobs = HashMap::<String, mpsc::UnboundedSender<Value>>::new();
     let mut lines = BufReader::new(stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let command: Value = serde_json::from_str(&line)?;
         match text(&command, "do") {
-            "lock" | "lead" | "watch" | "once" | "serve" | "deploy" => {
+            "lock" | "lead" | "watch" | "once" | "serve" | "batch" | "hang" | "deploy" => {
                 let (sender, inbox) = mpsc::unbounded_channel();
                 jobs.insert(text(&command, "id").to_owned(), sender);
                 tokio::spawn(Job { client: client.clone().ok_or("the client is closed")?, command, inbox }.run());
