@@ -3,11 +3,14 @@
 //! Install the table `ringfence_fences` and the routine `ringfence_fence` once per database. Then
 //! call [`HeldLock::fence_with`] first in each transaction:
 //!
-//! ```text
+//! ```no_run
+//! # use ringfence_client::{HeldLock, WorkError, fence::Database};
+//! # async fn ship(lock: HeldLock, mut database: tokio_postgres::Client) -> Result<(), WorkError> {
 //! let tx = database.transaction().await?;
 //! lock.fence_with(|sql| tx.batch_execute(sql), Database::Postgres).await?;
-//! tx.execute("UPDATE orders SET …", &[]).await?;
+//! tx.execute("UPDATE orders SET state = 'shipped' WHERE id = 7", &[]).await?;
 //! tx.commit().await?;
+//! # Ok(()) }
 //! ```
 //!
 //! The routine stores the highest token that it has seen for each lock name, and fails with

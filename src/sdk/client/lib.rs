@@ -1,16 +1,48 @@
-//! The Ringfence client: fenced locks, leader latches, watches, keys.
+//! The Ringfence client: fenced locks, leader elections, watches and keys, for tokio.
+//!
+//! **A lock.** [`Lock::run`] waits for it, runs your work, and releases it:
 //!
 //! ```no_run
-//! # async fn example() -> ringfence_client::Result<()> {
-//! let client = ringfence_client::Client::from_environment()?;
-//! client.lock("orders").run(|lock| async move {
-//!     lock.kv().put("last-order", "4711").await // Fails unless the lock is still held.
-//! }).await?;
-//! # Ok(())
-//! # }
+//! use ringfence_client::{Client, Error};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Error> {
+//!     Client::from_environment()?.lock("orders").run(|lock| async move {
+//!         lock.kv().put("last-order", "4711").await?; // Fails unless the lock is still held.
+//!         println!("fencing token {}", lock.token()); // Pass it to resources outside Ringfence.
+//!         Ok(())
+//!     }).await
+//! }
 //! ```
 //!
-//! For a leader's work, see [`Candidate::while_leading`].
+//! **A leader.** [`Candidate::while_leading`] runs your work in one instance of a service at a
+//! time:
+//!
+//! ```no_run
+//! use ringfence_client::{Client, WorkError};
+//! use std::time::Duration;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), WorkError> {
+//!     let candidate = Client::from_environment()?.election("scheduler").candidate();
+//!     candidate.keep_going().until(tokio::signal::ctrl_c()).while_leading(|term| async move {
+//!         loop { // A loss or an error ends this work, and the next term starts it again.
+//!             term.kv().put("last-run", "done").await?;
+//!             term.sleep(Duration::from_secs(5)).await?;
+//!         }
+//!     }).await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! | To | Start at |
+//! |---|---|
+//! | Connect | [`Client::from_environment`], [`Client::builder`] |
+//! | Take a lock, a semaphore or several locks | [`Client::lock`], [`Client::lock_all`] |
+//! | Lead, or follow the leader | [`Election::candidate`], [`Client::latch`], [`Election::observe`] |
+//! | Run a job once in a fleet | [`Client::once`] |
+//! | Protect a database's transaction | [`fence`] |
+//! | Read, write and watch keys | [`Client::kv`], [`Client::watch`], [`Client::open_session`] |
 //!
 //! # Guarantees
 //!

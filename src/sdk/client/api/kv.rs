@@ -26,6 +26,16 @@ use crate::{
 
 impl Client {
     /// Returns the key-value API.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// client.kv().put("config/rate", "100").await?;
+    /// if let Some(entry) = client.kv().get("config/rate").await? {
+    ///     println!("{} at revision {}", entry.value.escape_ascii(), entry.mod_revision);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn kv(&self) -> Kv {
         Kv { client: self.clone(), session: None }
     }

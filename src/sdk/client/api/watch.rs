@@ -67,6 +67,18 @@ impl Client {
     /// Starts a watch, and waits until it is established. The watcher sees every change made after
     /// this call returns.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let mut watcher = client.watch(WatchOptions::prefix("config/")).await?;
+    /// while let Some(item) = watcher.next().await {
+    ///     if let WatchItem::Events(events) = item? {
+    ///         events.iter().for_each(|event| println!("{:?} {:?}", event.kind, event.kv.key));
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Compacted`] if the start revision was compacted; refusals; [`Error::Unavailable`].
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher> {

@@ -23,6 +23,14 @@ impl Client {
     /// Makes a client that finds the cluster as the command line does: see [`Settings`] for the
     /// variables. The client doesn't connect until its first call.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example() -> Result<()> {
+    /// let client = Client::from_environment()?;
+    /// client.kv().put("greeting", "hello").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
     pub fn from_environment() -> Result<Self> {

@@ -20,21 +20,13 @@ async fn main() -> Result<()> {
 
 async fn work(client: Client, who: &'static str) -> Result<()> {
     for turn in 1..=3 {
-        let guard = client
-            .lock("examples/lock")
-            .ttl(Duration::from_secs(10))
-            .owner(who)
-            .wait(Duration::from_secs(30))
-            .acquire()
-            .await?;
-        println!("{who}, turn {turn}: holds the lock with token {}", guard.token());
-        // Work only while the lock is held. `lost` returns when the lock is lost, so that the work
-        // can stop.
-        tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(200)) => {}
-            loss = guard.lost() => println!("{who}: lost it ({loss:?}), stops at once"),
-        }
-        guard.release().await?;
+        let lock = client.lock("examples/lock").owner(who).wait(Duration::from_secs(30));
+        // `run` releases the lock afterwards, and drops the work at once if the lock is lost.
+        lock.run(|lock| async move {
+            println!("{who}, turn {turn}: holds the lock with token {}", lock.token());
+            lock.sleep(Duration::from_millis(200)).await
+        })
+        .await?;
     }
     Ok(())
 }

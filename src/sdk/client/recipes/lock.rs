@@ -28,6 +28,15 @@ pub struct Lock(LockRequest);
 impl Client {
     /// Returns a builder for acquiring the lock `name`. A name is 1 to 1024 bytes of UTF-8 without
     /// control characters. Below feature level 2, it neither begins nor ends with `/`.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let exclusive = client.lock("orders").acquire().await?;
+    /// let reader = client.lock("schema").shared().acquire().await?;
+    /// let one_of_three = client.lock("uploads").permits(3).acquire().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         self.lock_all([name])
     }
@@ -38,6 +47,15 @@ impl Client {
     ///
     /// While a set waits for some of its locks, it already owns the locks that were free. Later
     /// requests for those locks wait behind the set. Members need version 0.3.0 or later.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let locks = client.lock_all(["account/1", "account/2"]).acquire().await?;
+    /// let transfer = Txn::new().then(Op::put("balance/1", "90")).then(Op::put("balance/2", "110"));
+    /// locks.kv().txn(transfer).await?; // It fails unless both are still held.
+    /// # Ok(()) }
+    /// ```
     pub fn lock_all<N: AsRef<[u8]>>(&self, names: impl IntoIterator<Item = N>) -> Lock {
         Lock(LockRequest {
             client: self.clone(),
@@ -151,6 +169,14 @@ impl Lock {
     /// Waits for the lock, runs `work` under it, and releases it. Drops the work as soon as the
     /// lock is lost.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let lock = client.lock("report").max_hold(std::time::Duration::from_secs(600));
+    /// lock.run(|lock| async move { lock.kv().put("report/last", "done").await }).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`Lock::acquire`] and [`LockGuard::run`].
     pub async fn run<T, E, W>(self, work: impl FnOnce(HeldLock) -> W) -> Result<T, E>
@@ -168,6 +194,15 @@ impl Lock {
     /// Without [`Lock::session`], the wait also survives outages. After an outage longer than the
     /// TTL, the client claims again with a new session, at the end of the queue. It does the same
     /// if the future wasn't polled for [`max_blocking`](crate::ClientBuilder::max_blocking).
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let guard = client.lock("orders").wait(std::time::Duration::from_secs(30)).acquire().await?;
+    /// guard.kv().put("last-order", "4711").await?;
+    /// guard.release().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// When [`Lock::wait`] runs out: [`Error::Timeout`] if others hold the lock, and
@@ -203,6 +238,16 @@ impl Lock {
     }
 
     /// Takes the lock if it is free.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// match client.lock("cleanup").try_acquire().await {
+    ///     Err(Error::LockHeld { .. }) => println!("another instance cleans up"),
+    ///     taken => println!("cleaning up with token {}", taken?.token()),
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::LockHeld`] if the lock isn't free. Otherwise the same errors as [`Lock::acquire`].

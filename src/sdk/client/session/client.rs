@@ -180,6 +180,13 @@ impl Client {
     /// `http://host:port` or `host:port`. One endpoint is enough, because the client discovers the
     /// other members.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example() -> Result<()> {
+    /// let client = Client::connect(["db1:7601", "db2:7601"]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint, [`Error::Unavailable`] if no member
     /// answers within the connect timeout.
@@ -193,6 +200,16 @@ impl Client {
     }
 
     /// Returns a builder for a client with custom settings.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example() -> Result<()> {
+    /// let client = Client::builder(["https://db1:7601"])
+    ///     .tls(TlsOptions::new().ca_file("ca.pem"))
+    ///     .credentials(Credentials::token_file("/run/secrets/ringfence"))
+    ///     .build()?;
+    /// # Ok(()) }
+    /// ```
     pub fn builder<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),

@@ -99,6 +99,15 @@ struct Inner {
 impl Client {
     /// Opens a session, which renews itself from then on.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let session = client.open_session(SessionOptions::new().owner("web 3")).await?;
+    /// let bound = PutOptions::new().bind(&session); // The key is deleted with the session.
+    /// session.kv().put_with("services/web/3", "10.0.0.3:80", bound).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Refusals `TTL_OUT_OF_RANGE`, `LIMIT_EXCEEDED`; [`Error::Unavailable`].
     pub async fn open_session(&self, options: SessionOptions) -> Result<Session> {

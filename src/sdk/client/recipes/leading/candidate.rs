@@ -131,6 +131,21 @@ impl Candidate {
     /// The candidate has left the queue when this returns, unless the cluster didn't answer within
     /// the client's deadline. Dropping the future drops the work, and resigns in the background.
     ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<(), WorkError> {
+    /// let candidate = client.election("importer").candidate().until(tokio::signal::ctrl_c());
+    /// candidate.keep_going().while_leading(|term| async move {
+    ///     let mut cursor = 0;
+    ///     while term.sleep(std::time::Duration::from_secs(1)).await.is_ok() {
+    ///         cursor += 1;
+    ///     }
+    ///     term.kv().put("cursor", cursor.to_string()).await?; // The last save.
+    ///     Ok(())
+    /// }).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [A mistake](crate::Error::ends_campaign) in the candidate's settings. Without
     /// [`Candidate::keep_going`], also any other error or panic of the work while it leads, and the

@@ -48,6 +48,15 @@ impl Client {
 
 impl Election {
     /// Returns a builder for a campaign that runs your work in each term.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let candidate = client.election("scheduler").candidate().value("10.0.0.1:80").keep_going();
+    /// let status = candidate.status(); // For the health check.
+    /// tokio::spawn(candidate.while_leading(|term| async move { Err(term.stopping().await.into()) }));
+    /// # Ok(()) }
+    /// ```
     pub fn candidate(&self) -> Candidate {
         Candidate::new(self.client.lock(&self.name))
     }
@@ -65,6 +74,16 @@ impl Election {
     /// Streams the current leader, and then each change of the leader or of the leader's value. The
     /// stream also reports when there is no leader. Resumes after lost connections, and skips
     /// duplicates. Must be called within a tokio runtime.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let mut observer = client.election("scheduler").observe();
+    /// while let Some(view) = observer.next().await {
+    ///     println!("the leader is {:?}", view?.leader.map(|claim| claim.value));
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn observe(&self) -> Observer {
         let (sender, views) = mpsc::channel(VIEWS_WAITING_MAX);
         let task = ObserverTask {

@@ -26,6 +26,16 @@ pub struct LatchBuilder(Lock);
 impl Client {
     /// Returns a builder for a candidate in the election `name`. Elections and locks have the same
     /// rules for names, and share one namespace.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let latch = client.latch("primary").start();
+    /// if let Some(term) = latch.term() { // Ask in each request: every term has a new token.
+    ///     term.kv().put("last-request", "4711").await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn latch(&self, name: impl AsRef<[u8]>) -> LatchBuilder {
         LatchBuilder(self.lock(name))
     }

@@ -63,6 +63,16 @@ pub struct Once {
 impl Client {
     /// Returns a handle to the run with this name, which is also the name of the run's lock. Each
     /// run needs a different name, so include the date, for example.
+    ///
+    /// ```no_run
+    /// # use ringfence_client::*;
+    /// # async fn example(client: Client) -> Result<()> {
+    /// let once = client.once("nightly/2026-03-01");
+    /// if once.run(|lock| async move { lock.kv().put("report", "done").await }).await?.is_none() {
+    ///     println!("another instance has done it");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn once(&self, name: impl AsRef<[u8]>) -> Once {
         Once {
             client: self.clone(),
