@@ -40,6 +40,7 @@ PYTHON_SERVICES = {
 NODE_SERVICES = ["server", "worker"]
 OTHERS = {
     "leader",
+    "importer",
     "preferred",
     "config",
     "reports",

@@ -54,7 +54,7 @@ def short_programs(stage: Stage) -> None:
     members = stage.cluster()
     members.start()
     variables = members.environment | members.operator
-    for name in sorted(build().keys() - {*PROGRAMS, *DATABASES, "service", "readme"}):
+    for name in sorted(build().keys() - {*PROGRAMS, *DATABASES, "service", "readme", "importer"}):
         output(build()[name], env=variables)
 
     def ship(database: Database, words: str, shipped: int) -> None:
