@@ -1,7 +1,6 @@
 """The rules for a service: its campaign, its nested locks, its jobs and its exit."""
 
 import re
-from pathlib import Path
 
 from drivers import Driver, Stage
 from scenarios import BOTH, rule
@@ -158,4 +157,4 @@ def nested_shared_lock(stage: Stage) -> None:
         one.send("finish", "schema")
         # The log's other lines with this name are commands, in JSON.
         warning = re.compile(rf"^[^{{\n].*{one.name('schema')}", re.MULTILINE)
-        until("the client warns", lambda: warning.search(Path(one.log.name).read_text()))
+        until("the client warns", lambda: warning.search(one.output()))

@@ -5,7 +5,7 @@ import { Client, CompactedError, WaitTimeoutError } from "ringfence";
 
 /**
  * @typedef {{id: string, name: string, value: string}} Target
- * @typedef {Target & {ttl?: number, limit?: number, after?: number}} Command
+ * @typedef {Target & {ttl?: number, limit?: number, after?: number, on_error?: string}} Command
  * @typedef {import("ringfence").Lock} Lock
  * @typedef {(_?: unknown) => void} Settle
  */
@@ -49,8 +49,15 @@ const step = async (client, { id, name, value, ttl, limit }, term) => {
   };
   if (value === "fail") throw new Error("the job failed");
   if (value === "read") return job(term);
+  if (value === "return") return;
+  while (value === "write") {
+    await term.kv.put(`${name}-key`, "");
+    say(id, "working", true);
+    await term.sleep(100);
+  }
   if (value === "swallow") await term.sleep().catch(() => {});
   const options = { ttl: limit ?? ttl, signal: term.signal };
+  if (value === "guard") return job(await client.lock(`${name}-job`, options));
   if (value === "once") return client.once(`${name}-job`, options, job);
   return client.withLock(`${name}-job`, options, job);
 };
@@ -96,10 +103,30 @@ const jobs = {
   async serve(command) {
     const { id, name, value, ttl, limit } = command;
     const own = value === "read" ? new Client({ timeout: limit }) : client;
-    await own.election(name).whileLeading({ ttl }, async (term) => {
+    let failures = 0;
+    const twice = () => ++failures <= 2;
+    const keepGoing = command.on_error === "twice" ? twice : command.on_error === "continue";
+    await own.election(name).whileLeading({ ttl, keepGoing }, async (term) => {
       say(id, "acquired", term.token);
       await step(own, command, term).finally(() => say(id, "stopped", true));
     });
+  },
+  async batch({ id, name, ttl }) {
+    const { signal } = (waits[id] = new AbortController());
+    await client.election(name).whileLeading({ ttl, signal }, async (term) => {
+      term.signal.addEventListener("abort", () => say(id, "stopping", true));
+      await work(id, term);
+      await term.kv.put(`${name}-cursor`, "saved");
+    });
+  },
+  async hang({ id, name, ttl, limit }) {
+    const job = () =>
+      client.withLock(name, { ttl, maxHold: limit }, async (lock) => {
+        await work(id, lock);
+        say(id, "working", true);
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+      });
+    await Promise.all([job(), job()]);
   },
   async watch({ id, name, after }) {
     for await (const changes of client.watchRevisions({ prefix: name, after })) {

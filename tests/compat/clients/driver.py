@@ -1,6 +1,7 @@
 """The conformance suite's driver for the Python package. `drivers.py` describes its protocol."""
 
 import asyncio
+import itertools
 import json
 import os
 import sys
@@ -13,6 +14,7 @@ import ringfence
 from ringfence.aio import Client, Lock
 
 Command = dict[str, Any]
+JOBS = {"lock", "lead", "watch", "once", "serve", "reenter", "deploy", "batch", "hang"}
 
 
 class JobError(Exception):
@@ -88,15 +90,41 @@ class Job:
     async def serve(self) -> None:
         limit = self.command.get("limit", 0) / 1000 or self.options["ttl"]
         client = Client(timeout=limit) if self.command["value"] == "read" else self.client
-        async for term in client.election(self.name).lead(ttl=self.options["ttl"]):
+        failures = itertools.count(1)
+        policies: dict[str, Any] = {"continue": True, "twice": lambda _: next(failures) <= 2}
+        keep_going = policies.get(self.command.get("on_error", ""), False)
+        election = client.election(self.name)
+        async for term in election.lead(ttl=self.options["ttl"], keep_going=keep_going):
             async with term:
                 say(self.command, "acquired", term.token)
                 try:
-                    await self.step(client, self.command["value"], limit)
+                    await self.step(client, term, self.command["value"], limit)
                 finally:
                     say(self.command, "stopped", True)
 
-    async def step(self, client: Client, step: str, ttl: float) -> None:
+    async def batch(self) -> None:
+        with suppress(asyncio.CancelledError):
+            async for term in self.client.election(self.name).lead(**self.options):
+                async with term:
+                    say(self.command, "acquired", term.token)
+                    try:
+                        await asyncio.Event().wait()
+                    finally:
+                        say(self.command, "stopping", True)
+                        await self.inbox.get()
+                        await term.kv.put(f"{self.name}-cursor", "saved")
+
+    async def hang(self) -> None:
+        async def job() -> None:
+            max_hold = self.command["limit"] / 1000
+            async with self.client.lock(self.name, max_hold=max_hold, **self.options) as lock:
+                await self.work(lock)
+                say(self.command, "working", True)
+                threading.Event().wait()
+
+        await asyncio.gather(job(), job())
+
+    async def step(self, client: Client, term: Lock, step: str, ttl: float) -> None:
         async def job() -> None:
             say(self.command, "working", True)
             while step == "read":
@@ -106,11 +134,21 @@ class Job:
 
         if step == "fail":
             raise JobError("the job failed")
+        if step == "return":
+            return
+        while step == "write":
+            await term.kv.put(f"{self.name}-key", "")
+            say(self.command, "working", True)
+            await asyncio.sleep(0.1)
         if step == "swallow":
             with suppress(asyncio.CancelledError):
                 await asyncio.Event().wait()
         if step == "read":
             await job()
+        elif step == "guard":
+            lock = await client.lock(f"{self.name}-job", ttl=ttl).acquire()
+            say(self.command, "working", True)
+            await lock.sleep()
         elif step == "once":
             await client.once(f"{self.name}-job", job, ttl=ttl)
         else:
@@ -144,7 +182,7 @@ async def main() -> None:
     async for line in lines:
         command = json.loads(line)
         match command["do"]:
-            case "lock" | "lead" | "watch" | "once" | "serve" | "reenter" | "deploy":
+            case action if action in JOBS:
                 jobs[command["id"]] = Job(client, command)
             case "cancel":
                 jobs[command["id"]].task.cancel()

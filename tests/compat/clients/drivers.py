@@ -10,9 +10,11 @@ are milliseconds. A result is "" for success, "timeout", "compacted", or any oth
 | lead | name, ttl | The same, for each term. It ends at a `finish` without a loss |
 | watch | name, after | snapshot: the number of keys; change: [revision, keys]; ended |
 | once | name, ttl | acquired: the token, if the job begins; ran: a boolean; ended |
-| serve | name, ttl, value, limit | In each term: acquired; working; stopped. Then ended |
+| serve | name, ttl, value, limit, on_error | In each term: acquired; working; stopped. Then ended |
 | reenter | name, ttl | acquired, for a shared lock. At `finish` its work takes that lock again |
 | deploy | name, ttl | Campaigns for NAME and NAME-standby. At `finish` it closes and exits |
+| batch | name, ttl | acquired; stopping, at `cancel`. At `finish` it writes NAME-cursor; ended |
+| hang | name, ttl, limit of the hold | Two jobs want the lock: acquired. At `finish`: working |
 | check | | held: the client's local check |
 | put | name, value | written: the result of a fenced write |
 | finish | | The work under the lock returns. Until then it runs, even after a loss |
@@ -31,6 +33,14 @@ A `lock` with `detached` is never finished, so a driver need not keep a thread f
 | read | Reads a key again and again, with the timeout `limit` |
 | swallow | Sleeps, ignores the term's loss, and goes on as `lock` |
 | fail | Fails with the application's error |
+| write | Writes NAME-key through the term again and again, and says `working` each time |
+| guard | Takes NAME-job without a block or a function, and passes its loss on |
+| return | Returns at once |
+
+With `on_error` "continue", the campaign keeps going. With "twice", it does so for two errors.
+
+`batch` campaigns without interrupting its work, and `cancel` stops it as a deploy does. The jobs of
+`hang` share a thread if the language allows it. After `finish` they block their thread for ever.
 """
 
 import json
@@ -92,9 +102,11 @@ class Driver:
         self.reader.join()
         self.log.close()
         if code is not None and not self.may_exit:
-            failures[self.client] = (
-                f"exited with {code}:\n{Path(self.log.name).read_text()[-3000:]}"
-            )
+            failures[self.client] = f"exited with {code}:\n{self.output()[-3000:]}"
+
+    def output(self) -> str:
+        """Returns the commands, the events, and the client's own log."""
+        return Path(self.log.name).read_text(encoding="utf-8")
 
     def name(self, job: str) -> str:
         return f"{self.client}-{job}"

@@ -16,19 +16,22 @@ from functools import partial
 import builds
 import campaigns  # noqa: F401 (It adds its scenarios.)
 import election
+import fleet
 import holders
 import libraries
 import losses
 import rust_manual
 import settings
 import storm
+import terms  # noqa: F401 (It adds its scenarios.)
 from drivers import Stage
 from scenarios import SCENARIOS
 from testbed import Failed, output, same
 from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
-RULES = [str(number) for number in range(1, 19)]
+# The suite without a number has them all. `fleet` is the trial of the manuals' importers.
+RULES = [*map(str, range(1, 25)), "fleet"]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
@@ -132,6 +135,11 @@ def clients(names: list[str]) -> dict[str, str]:
             waiting[f"etcd's client fails {title}"] = partial(control, title)
     if "rust" in commands and "suite" in parts and "1" in (rules or RULES):
         waiting["1-giving_up (commands)"] = partial(play, "commands", losses.commands_give_up, {})
+    if "suite" in parts and "fleet" in (rules or RULES):
+        for name in commands:
+            busy[f"build the importer in {name}"] = partial(fleet.importer, name)
+            trial = partial(fleet.trial, client=name)
+            waiting[f"fleet ({name})"] = partial(play, f"fleet-{name}", trial, {})
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
     if "rust" in commands and "manual" in parts:

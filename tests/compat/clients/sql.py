@@ -9,7 +9,7 @@ from typing import Any
 
 from builds import ROOT
 from drivers import Stage
-from testbed import output, reserve_port, until
+from testbed import PATIENCE_S, output, reserve_port, until
 from workshop import Unavailable
 
 
@@ -76,16 +76,26 @@ class Database:
                 "java": f"jdbc:mysql://127.0.0.1:{port}/sys?user=root&sslMode=DISABLED",
                 "rust": f"mysql://root@127.0.0.1:{port}/sys",
             }
-        with (stage.directory / f"{kind}.log").open("w") as log:
-            process = stage.cleanups.enter_context(subprocess.Popen(server, stderr=log, **options))
-        stage.cleanups.callback(
-            process.send_signal, signal.SIGKILL if kind == "mysql" else signal.SIGQUIT
+        self.stage, self.server, self.options = stage, server, options
+        self.start()
+        self.ask("CREATE TABLE ledger (id SERIAL, token BIGINT)")
+
+    def start(self) -> None:
+        with (self.stage.directory / f"{self.kind}.log").open("a") as log:
+            self.process = subprocess.Popen(self.server, stderr=log, **self.options)
+        self.stage.cleanups.enter_context(self.process)
+        self.stage.cleanups.callback(
+            self.process.send_signal, signal.SIGKILL if self.kind == "mysql" else signal.SIGQUIT
         )
         until(
-            f"{kind} serves",
+            f"{self.kind} serves",
             lambda: not subprocess.run(self.shell, input=b"", capture_output=True).returncode,
         )
-        self.ask("CREATE TABLE ledger (id SERIAL, token BIGINT)")
+
+    def stop(self) -> None:
+        """Shuts down as a restart does: it ends all connections, and keeps the data."""
+        self.process.send_signal(signal.SIGTERM if self.kind == "mysql" else signal.SIGINT)
+        self.process.wait(PATIENCE_S)
 
     def ask(self, statement: str) -> list[int]:
         return [int(line) for line in output(*self.shell, input=statement).split()]

@@ -12,8 +12,12 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
+import ringfence.Campaign;
 import ringfence.Change;
+import ringfence.Election;
 import ringfence.Lock;
 import ringfence.LockRequest;
 import ringfence.Ringfence;
@@ -29,6 +33,7 @@ final class Driver {
       String id,
       String name,
       String value,
+      @SerializedName("on_error") String onError,
       long ttl,
       boolean detached,
       Long limit,
@@ -53,6 +58,7 @@ final class Driver {
   private final Thread thread;
   private final Semaphore finish = new Semaphore(0);
   private volatile Lock held;
+  private volatile Campaign campaign;
   private volatile boolean fails;
 
   private Driver(Ringfence client, Command job) {
@@ -65,7 +71,16 @@ final class Driver {
     var ttl = Duration.ofMillis(job.ttl);
     switch (job.action) {
       case "once" -> job.say("ran", client.once(job.name).withTtl(ttl).run(this::work));
-      case "serve" -> client.election(job.name).withTtl(ttl).lead("java", this::serve);
+      case "serve" -> onError(client.election(job.name).withTtl(ttl)).lead("java", this::serve);
+      case "batch" -> {
+        campaign = client.election(job.name).withTtl(ttl).campaign("java");
+        campaign.run(this::batch);
+      }
+      case "hang" -> {
+        var limited = client.lock(job.name).withTtl(ttl).withMaxHold(Duration.ofMillis(job.limit));
+        new Thread(new FutureTask<>(() -> hang(limited))).start();
+        hang(limited);
+      }
       case "reenter" -> reenter(client.lock(job.name).withTtl(ttl).shared());
       case "deploy" -> deploy(ttl);
       default -> {
@@ -73,6 +88,43 @@ final class Driver {
       }
     }
     return "";
+  }
+
+  private Election onError(Election election) {
+    var failures = new AtomicInteger();
+    return switch (String.valueOf(job.onError)) {
+      case "continue" -> election.keepGoing();
+      case "twice" -> election.keepGoingIf(error -> failures.incrementAndGet() <= 2);
+      default -> election;
+    };
+  }
+
+  private void batch(Lock term) throws InterruptedException {
+    job.say("acquired", term.token());
+    while (term.isHeld()) {
+      Thread.sleep(10);
+    }
+    job.say("stopping", true);
+    finish.acquire();
+    term.kv().put(job.name + "-cursor", "saved");
+  }
+
+  private Void hang(LockRequest request) throws InterruptedException {
+    request.run(
+        lock -> {
+          work(lock);
+          job.say("working", true);
+          new Semaphore(0).acquireUninterruptibly();
+        });
+    return null;
+  }
+
+  private void cancel() {
+    if (campaign == null) {
+      thread.interrupt();
+    } else {
+      new Thread(campaign::close).start();
+    }
   }
 
   private void reenter(LockRequest shared) throws InterruptedException {
@@ -103,6 +155,11 @@ final class Driver {
         case "lock" -> inner.run(this::sleep);
         case "once" -> client.once(job.name + "-job").withTtl(limit).run(this::sleep);
         case "read" -> read(limit);
+        case "write" -> write(term);
+        case "guard" -> guard(inner);
+        case "return" -> {
+          return;
+        }
         case "swallow" -> {
           try {
             sleep(term);
@@ -114,6 +171,24 @@ final class Driver {
       }
     } finally {
       job.say("stopped", true);
+    }
+  }
+
+  private void write(Lock term) throws InterruptedException {
+    while (true) {
+      term.kv().put(job.name + "-key", "");
+      job.say("working", true);
+      Thread.sleep(100);
+    }
+  }
+
+  private void guard(LockRequest request) throws InterruptedException {
+    try (var lock = request.acquire()) {
+      job.say("working", true);
+      while (true) {
+        lock.check();
+        Thread.sleep(100);
+      }
     }
   }
 
@@ -202,7 +277,7 @@ final class Driver {
           target.fails = true;
           target.finish.release();
         }
-        case "cancel" -> target.thread.interrupt();
+        case "cancel" -> target.cancel();
         case "count" -> command.say("threads", Thread.activeCount() - 1);
         case "close" ->
             CompletableFuture.runAsync(client::close, close -> new Thread(close).start())

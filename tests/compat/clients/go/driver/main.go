@@ -18,6 +18,7 @@ type command struct {
 	Do, ID, Name, Value string
 	TTL, Limit          time.Duration
 	After               *uint64
+	OnError             string `json:"on_error"`
 }
 
 func (c command) say(event string, value any) {
@@ -73,8 +74,18 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 		return client.Election(j.Name).Lead(context.Background(), "go", func(ctx context.Context, term *ringfence.Lock) error {
 			j.say("acquired", term.Token())
 			defer j.say("stopped", true)
-			return j.step(ctx, client)
-		}, ttl)
+			return j.step(ctx, client, term)
+		}, append(j.onError(), ttl)...)
+	case "batch":
+		// A cancellation is how a Go program's campaign ends at a deploy.
+		if err := client.Election(j.Name).Lead(ctx, "go", j.batch, ttl); !errors.Is(err, context.Canceled) {
+			return err
+		}
+		return nil
+	case "hang":
+		limit := ringfence.WithMaxHold(j.Limit * time.Millisecond)
+		go client.WithLock(context.Background(), j.Name, j.hang, ttl, limit)
+		return client.WithLock(context.Background(), j.Name, j.hang, ttl, limit)
 	}
 	start := ringfence.WithSnapshot()
 	if j.After != nil {
@@ -94,11 +105,50 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 
 var errJob = errors.New("the job failed")
 
-func (j job) step(ctx context.Context, client *ringfence.Client) error {
+func (j job) onError() []ringfence.LockOption {
+	var failures int
+	twice := func(error) bool {
+		failures++
+		return failures <= 2
+	}
+	return map[string][]ringfence.LockOption{
+		"continue": {ringfence.WithKeepGoing()},
+		"twice":    {ringfence.WithKeepGoingIf(twice)},
+	}[j.OnError]
+}
+
+func (j job) batch(ctx context.Context, term *ringfence.Lock) error {
+	j.say("acquired", term.Token())
+	<-ctx.Done()
+	j.say("stopping", true)
+	<-j.inbox
+	_, err := term.KV().Put(context.WithoutCancel(ctx), j.Name+"-cursor", []byte("saved"))
+	return err
+}
+
+func (j job) hang(_ context.Context, lock *ringfence.Lock) error {
+	j.say("acquired", lock.Token())
+	<-j.inbox
+	j.say("working", true)
+	select {}
+}
+
+func (j job) step(ctx context.Context, client *ringfence.Client, term *ringfence.Lock) error {
 	limit := cmp.Or(j.Limit, j.TTL) * time.Millisecond
 	switch j.Value {
 	case "fail":
 		return errJob
+	case "return":
+		return nil
+	case "write":
+		return j.write(ctx, term)
+	case "guard":
+		lock, err := client.Lock(ctx, j.Name+"-job", ringfence.WithTTL(limit))
+		if err != nil {
+			return err
+		}
+		defer lock.Release()
+		return j.sleep(lock.Context(), lock)
 	case "read":
 		return j.read(ctx, limit)
 	case "once":
@@ -108,6 +158,15 @@ func (j job) step(ctx context.Context, client *ringfence.Client) error {
 		<-ctx.Done()
 	}
 	return client.WithLock(ctx, j.Name+"-job", j.sleep, ringfence.WithTTL(limit))
+}
+
+func (j job) write(ctx context.Context, term *ringfence.Lock) error {
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		if _, err := term.KV().Put(ctx, j.Name+"-key", nil); err != nil {
+			return err
+		}
+		j.say("working", true)
+	}
 }
 
 func (j job) read(ctx context.Context, timeout time.Duration) error {
@@ -158,7 +217,7 @@ func main() {
 			return
 		}
 		switch next.Do {
-		case "lock", "lead", "watch", "once", "serve", "reenter", "deploy":
+		case "lock", "lead", "watch", "once", "serve", "reenter", "deploy", "batch", "hang":
 			ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(next.Limit*time.Millisecond, time.Hour))
 			started := job{next, make(chan command, 16), cancel}
 			jobs[next.ID] = started
