@@ -118,7 +118,7 @@ impl State {
     /// Ends the hold if the program doesn't see its grant in time, as with a blocked event loop.
     async fn end_if_unseen(&self, ttl: Duration) -> End {
         sleep(ttl.saturating_mul(UNSEEN_TTLS_MAX)).await;
-        // A check sets the flag before it reads `end`, so no work begins under a lock that this ends.
+        // A check sets the flag before it reads `end`, so no work begins under an ended lock.
         self.end.send_if_modified(|end| {
             let is_unseen = end.is_none() && !self.is_seen.load(Ordering::SeqCst);
             if is_unseen {

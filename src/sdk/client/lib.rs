@@ -39,7 +39,8 @@
 //! |---|---|
 //! | Connect | [`Client::from_environment`], [`Client::builder`] |
 //! | Take a lock, a semaphore or several locks | [`Client::lock`], [`Client::lock_all`] |
-//! | Lead, or follow the leader | [`Election::candidate`], [`Client::latch`], [`Election::observe`] |
+//! | Lead | [`Election::candidate`], [`Client::latch`] |
+//! | Follow the leader | [`Election::observe`] |
 //! | Run a job once in a fleet | [`Client::once`] |
 //! | Protect a database's transaction | [`fence`] |
 //! | Read, write and watch keys | [`Client::kv`], [`Client::watch`], [`Client::open_session`] |

@@ -52,7 +52,7 @@ impl Client {
     /// # use ringfence_client::*;
     /// # async fn example(client: Client) -> Result<()> {
     /// let locks = client.lock_all(["account/1", "account/2"]).acquire().await?;
-    /// let transfer = Txn::new().then(Op::put("balance/1", "90")).then(Op::put("balance/2", "110"));
+    /// let transfer = Txn::new().then(Op::put("balance/1", "9")).then(Op::put("balance/2", "11"));
     /// locks.kv().txn(transfer).await?; // It fails unless both are still held.
     /// # Ok(()) }
     /// ```

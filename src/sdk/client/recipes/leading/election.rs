@@ -54,7 +54,7 @@ impl Election {
     /// # async fn example(client: Client) -> Result<()> {
     /// let candidate = client.election("scheduler").candidate().value("10.0.0.1:80").keep_going();
     /// let status = candidate.status(); // For the health check.
-    /// tokio::spawn(candidate.while_leading(|term| async move { Err(term.stopping().await.into()) }));
+    /// tokio::spawn(candidate.run(|term| async move { Err(term.stopping().await) }));
     /// # Ok(()) }
     /// ```
     pub fn candidate(&self) -> Candidate {

@@ -43,7 +43,7 @@ fn spawned_calls() -> Vec<&'static str> {
         Backup => next();
         CampaignChanges => next();
         Candidate => while_leading(|term| async move { ship(&term, text).await }),
-            run(|term| async move { anyhow::Ok(drop(term.kv().put(text, text).await?)) }),
+            run(|term| async move { term.proclaim(text).await.map_err(anyhow::Error::from) }),
             run_with(|term| async move { ship(&term, text).await }, |error| error.to_string() == text);
         Client => flush(), open_session(any()), watch(any()), watch_when_available(any()),
             set_node_acl(text, any(), true);
