@@ -371,7 +371,9 @@ class BaseTerm(BaseLock):
 
     def _next(self) -> Self:
         """Returns the candidate's next term, which hasn't been taken."""
-        term = self._fresh({"earlier": self._target(), "has_failed": self._has_failed})
+        # A forked child can't use its parent's term, so it starts a campaign of its own.
+        earlier = self._target() if self._pid == os.getpid() else None
+        term = self._fresh({"earlier": earlier, "has_failed": self._has_failed})
         term._earlier_failures = self._failures
         return term._keeping_going(self._keep_going)
 

@@ -7,7 +7,7 @@ import pytest
 
 import ringfence
 import ringfence.aio
-from support import LONG_TTL, revoke, until
+from support import LONG_TTL, revoke, succeeds, until
 from testbed import PATIENCE_S
 
 
@@ -166,3 +166,18 @@ def test_a_last_save_that_fails_reaches_the_caller(client, name):
 
     with pytest.raises(ConnectionError):
         asyncio.run(lead())
+
+
+def test_a_forked_child_goes_on_campaigning(python):
+    code = """
+        import os, ringfence
+
+        terms = ringfence.Client(timeout=600).election(name).lead(ttl=600)
+        with next(terms):
+            pass
+        if os.fork():
+            raise SystemExit(os.waitstatus_to_exitcode(os.wait()[1]))
+        with next(terms) as term:
+            term.check()
+    """
+    succeeds(python(code))
