@@ -58,7 +58,7 @@ const lead = async () => {
       await client.election("boss").whileLeading({ ...options, ttl, value: "node" }, serve);
       return;
     } catch (error) {
-      if (error instanceof RingfenceError) throw error;
+      if (error instanceof RingfenceError && !stop.signal.aborted) throw error;
       console.log(`failed: ${error}`);
       await setTimeout(500);
     }
