@@ -12,6 +12,7 @@ ten-rolls() {
         before=$(uid pod/ringfence-0)
         upgrade --set "podAnnotations.roll=$roll" --wait >/dev/null
         is_replaced ringfence-0 "$before" || fail "Helm returned before the end of the roll"
+        await_write
     done
 }
 

@@ -22,6 +22,8 @@ from testbed.manual import Scenario, fill, read_sections
 HERE = Path(__file__).resolve().parent
 # In the prose, a command that names none of our objects is only mentioned.
 COMMAND = r"(?:kubectl|helm) [^`]*ringfence[^`]*|(?:admin|upgrade|docker) [^`]+"
+# This trial has the default timeouts, which members miss if other trials take their processors.
+ALONE = "ten-rolls"
 # Ten rolls take about 35 minutes.
 PATIENCE_S = 5400
 # A trial that is told to end has this long to describe and delete its objects.
@@ -84,9 +86,13 @@ def run(engine: Engine, trials: dict[str, Scenario], logs: Path) -> list[str]:
         raise Failed(f"the trials of {engine.name} need {', '.join(missing)}")
     engine.prepare()
     logs.mkdir(parents=True, exist_ok=True)
+    shared = [name for name in trials if name != ALONE]
     with ThreadPoolExecutor(engine.jobs) as pool:
-        results = {name: pool.submit(attempt, name, trials[name], engine, logs) for name in trials}
-    return [name for name, passed in results.items() if not passed.result()]
+        results = {name: pool.submit(attempt, name, trials[name], engine, logs) for name in shared}
+    failed = [name for name, passed in results.items() if not passed.result()]
+    if ALONE in trials and not attempt(ALONE, trials[ALONE], engine, logs):
+        failed.append(ALONE)
+    return failed
 
 
 def main() -> None:
