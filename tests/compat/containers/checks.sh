@@ -57,7 +57,7 @@ has_written_over() {
     local log
     log=$(witness_log 2>&1) || return
     [[ $log != *"the lock ended"* ]] || fail "the witness lost its lock"
-    (($(grep -c ^acknowledged <<<"$log") > $1))
+    (($(grep -c ^acknowledged <<<"$log" || true) > $1))
 }
 
 await_write() { eventually has_written_over "$(acknowledged | wc -l)"; }
