@@ -134,9 +134,12 @@ async fn invalid_names_and_claims() {
 
 #[tokio::test]
 async fn a_write_with_an_unknown_outcome_is_never_reported_as_unavailable() {
-    let cluster = TestCluster::start(3).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    cluster.node(leader).pause().await.unwrap();
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let follower = cluster.follower().await;
+    // A new leader would decide the write's fate, so none may be elected.
+    for other in cluster.others(follower) {
+        cluster.node(other).pause().await.unwrap();
+    }
     // Call `Put` as a streaming method, so that the test sees the response's headers before the
     // write's outcome is known. Once a response has begun, no gRPC library retries the call, even
     // if the connection breaks.
@@ -150,5 +153,7 @@ async fn a_write_with_an_unknown_outcome_is_never_reported_as_unavailable() {
     assert!(process.signal(rustix::process::Signal::TERM).unwrap());
     let outcome = within("an outcome", outcome.message()).await;
     assert_eq!(refusal(outcome), (Code::Unknown, "OUTCOME_UNKNOWN".into()));
-    cluster.node(leader).resume().await.unwrap();
+    for other in cluster.others(follower) {
+        cluster.node(other).resume().await.unwrap();
+    }
 }
