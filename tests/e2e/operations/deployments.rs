@@ -22,7 +22,8 @@ fn variables(name: &str) -> Vec<(String, String)> {
     let text =
         fs::read_to_string(file(name)).unwrap().replace("\\\n", "\u{0}").replace("\n              value:", " value:");
     let mut found: Vec<(String, String)> = Vec::new();
-    for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
+    // The scripts' lines name variables too.
+    for line in text.lines().map(str::trim).filter(|line| line.starts_with("- ") || line.starts_with("RINGFENCE_")) {
         let Some(at) = line.find("RINGFENCE_") else { continue };
         let (name, value) = line[at..].split_once([':', ',', ' ']).unwrap_or_default();
         let value = value.trim().trim_start_matches("value:").trim_matches([' ', '"', '}']);
@@ -66,6 +67,8 @@ async fn run_in_pod(number: usize, pod: &str, data: &Path, restore: &str) -> Out
     let script: Vec<&str> =
         script.lines().take_while(|line| line.starts_with("              ")).map(str::trim).collect();
     let script = script.join("\n").replace("exec ringfenced", "exec \"$SERVER\" --check-config");
+    // That job asks the cluster's Service until it answers. `tests/compat/containers` has one.
+    let script = script.replace("await_name &", ":");
     let mut command = Command::new("/bin/sh");
     command.env_clear().envs(variables("kubernetes/ringfence.yaml")).env("SERVER", binaries::server());
     command.args(["-ec", &script.replace("ringfenced restore", "\"$SERVER\" restore")]).kill_on_drop(true);
