@@ -135,10 +135,11 @@ def fail_over(cluster: Cluster, loss: str, all_protocols: bool) -> Seen:
             until_all_work()
         cluster.settle()
         until_all_work()
+        # The cleanups close the callers' connections, which fails their calls.
+        failures = [f"{it.protocol}, {it.what}: {it.error[:160]}" for it in callers if it.error]
     for writer in writers:
         writer.join()
         writer.expect_one_effect_each()
-    failures = [f"{it.protocol}, {it.what}: {it.error[:160]}" for it in callers if it.error]
     failures += ["a plain write"] * sum(writer.failed for writer in plain)
     pause_ms = min((writer.pause_ms() for writer in repeating), default=0)
     return Seen(max(writer.pause_ms() for writer in plain), pause_ms, failures)
