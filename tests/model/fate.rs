@@ -51,7 +51,7 @@ struct Ticket {
     is_seen: bool,
 }
 
-/// What the sender knows of its newest ticket.
+/// The state of the newest ticket, as its sender sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
 enum Knowledge {
     /// The write wasn't applied, and may be sent.

@@ -18,7 +18,7 @@ const WORK_TIME_MIN: Duration = Duration::from_millis(500);
 /// A candidate warns of such work at most this often.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
-/// What has ended a term. Public only for the command line and the packages of other languages.
+/// The cause of a term's end. Only the command line and the other languages' packages use it.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermEnd {

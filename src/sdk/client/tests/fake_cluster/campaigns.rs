@@ -1,4 +1,4 @@
-//! What ends a term or a campaign, and what the status shows meanwhile.
+//! These tests end terms and campaigns in each way, and check the status meanwhile.
 
 use std::{
     cell::Cell,
