@@ -35,19 +35,19 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # The part `last-release` builds an earlier commit.
           fetch-depth: 0
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version-file: src/go/go.mod
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -60,7 +60,7 @@ jobs:
           # The image has rustup's minimal profile.
           rustup component add clippy rustfmt
       # The nightly run fills this cache for the pull requests.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         if: matrix.part == '' || startsWith(matrix.part, 'verify')
         with:
           path: |
@@ -82,12 +82,12 @@ jobs:
     # This job has never run, so it blocks no release yet.
     continue-on-error: true
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # The trials upgrade from an earlier commit.
           fetch-depth: 0
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
         with:
           version: v4.2.0
       - name: Install the tools
@@ -106,7 +106,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install

@@ -26,14 +26,14 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Compare the tag with the version
         run: |
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml ||
             { echo "The tag $GITHUB_REF_NAME isn't the version in Cargo.toml." && exit 1; }
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Install the tools
         run: |
           sudo apt-get update
@@ -51,7 +51,7 @@ jobs:
           docker run --detach --name server --network none "$image" --dev
           docker exec server ringfence lock run first -- true
           docker exec server ringfence-healthy
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: target/dist/ringfence*
@@ -63,10 +63,10 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: target/dist
           merge-multiple: true
