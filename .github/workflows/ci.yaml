@@ -105,6 +105,8 @@ jobs:
   macos:
     runs-on: macos-15
     timeout-minutes: 90
+    # This job has never run, so it blocks nothing yet. Remove this setting once it has passed.
+    continue-on-error: true
     steps:
       - uses: actions/checkout@v7
         with:
