@@ -15,6 +15,12 @@ from .systems.setting import SETTINGS
 TITLE = "Latency, distance and large values"
 # The plot's columns, and the height of one system's line.
 LEFT, RIGHT, WIDTH, LINE = 200, 640, 790, 16
+FLOORS = {
+    "put": "R + S for a put",
+    "tls": "R + S for a put with TLS",
+    "lock": "2 (R + S) for a lock and its release",
+    "get": "R for a fresh read",
+}
 
 Settings = dict[str, dict[str, Any]]
 
@@ -40,32 +46,49 @@ def timing(settings: Settings, kind: str) -> str:
     )
 
 
+def placement(settings: Settings) -> str:
+    names = [name for name in SETTINGS if name in settings]
+    text = f"All members run on one machine (`scripts/bench --setting {','.join(names)}`)."
+    if distant := [name for name in names if name != "machine"]:
+        text += (
+            f" For {' and '.join(distant)}, a proxy delays their traffic, without loss or jitter. "
+            "A seccomp filter delays each `fsync` and `fdatasync`, but no other disk access, such "
+            "as the `sync_file_range` of Ringfence's log."
+        )
+    return f"{text} The plot gives the measured round trips and syncs."
+
+
 def method(settings: Settings) -> list[str]:
+    """Explains only the settings and rows that were measured."""
     warmups = [
         f"{setting['zookeeper_warmup_s']} s ({title.lower()})"
         for title, setting in in_order(settings).items()
         if "zookeeper_warmup_s" in setting
     ]
+    measured = {key for setting in settings.values() for key in setting["rows"]}
+    has_tls = any(ROWS[key].secure for key in measured)
     points = [
-        "All members run on one machine (`scripts/bench --setting machine,zones,regions`). For "
-        "zones and regions, a proxy delays their traffic, without loss or jitter. A seccomp filter "
-        "delays each `fsync` and `fdatasync`, but no other disk access, such as the "
-        "`sync_file_range` of Ringfence's log. The plot gives the measured round trips and syncs.",
+        placement(settings),
         f"{CLIENTS} clients use {KEYS} keys. A third of them sit beside each member, and call only "
         "that one. Ringfence and etcd are both called through the Rust etcd client.",
-        "The **floor** counts only round trips (R) and syncs (S): R + S for a put, twice that "
-        "for a lock and its release, and R for a fresh read. A follower that waits for the "
-        "leader's commit needs one more R for each write.",
     ]
-    if any(ROWS[key].secure for setting in settings.values() for key in setting["rows"]):
+    if floors := [text for key, text in FLOORS.items() if key in measured]:
+        points.append(
+            f"The **floor** counts only round trips (R) and syncs (S): {', '.join(floors)}. A "
+            "follower that waits for the leader's commit needs one more R for each write."
+        )
+    if has_tls:
         points.append(
             "With TLS and logins, all ports use TLS, and the clients' role covers only their keys."
         )
     if warmups:
-        points.append(
-            "ZooKeeper has its own Rust client, and isn't measured with TLS. Its fresh read asks "
-            f"no majority. It first warms up under load for {', '.join(warmups)}."
-        )
+        sentences = [
+            "ZooKeeper has its own Rust client.",
+            "It isn't measured with TLS." if has_tls else "",
+            "Its fresh read asks no majority." if "get" in measured else "",
+            f"It first warms up under load for {', '.join(warmups)}.",
+        ]
+        points.append(" ".join(filter(None, sentences)))
     return points
 
 

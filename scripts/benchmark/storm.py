@@ -20,11 +20,12 @@ RUNS = {
 }
 WATCHES, KEYS = 10_000, 1_000_000
 INTRODUCTION = (
-    "In a second test, etcd's Go client holds many watches, and many locks with a lease of 10 s "
-    "each ([method](testing.md#torture)). The servers have their default timeouts. After each kill "
-    "of the leader, a tenth of the watched keys change, and an unanswered write is repeated after "
-    "0.25 s. CPU time covers the survivors' next 11 s. A run that loses a lock before the first "
-    "kill has no row."
+    "A second test checks recovery at scale. It compares with no peer unless you add `--parts "
+    "storm-etcd`, because on two CPUs etcd's leases expire during the set-up. etcd's Go client "
+    "holds many watches, and many locks with a lease of 10 s each ([method](testing.md#torture)). "
+    "The servers have their default timeouts. After each kill of the leader, a tenth of the "
+    "watched keys change, and an unanswered write is repeated after 0.25 s. CPU time covers the "
+    "survivors' next 11 s. A run that loses a lock before the first kill has no row."
 )
 HEAD = [
     "System",

@@ -84,8 +84,8 @@ def method(results: dict) -> list[str]:
         f"are in Rust, there are {CLIENTS} with a connection each, and 1000 keys with 256-byte values.",
         "ZooKeeper's `get` is `sync` plus a read, which isn't promised to be linearizable. Its "
         "locks use the usual recipe, and its automatic renewals can't be measured. Its events carry "
-        "no value: its Rust client reads the changed node, and its Java client doesn't. etcd has "
-        "no semaphores.",
+        "no value: its Rust client reads the changed node, and its Java client doesn't.",
+        "etcd has no semaphores." if any("semaphore" in case for case in results["workloads"]) else "",
         "Ringfence replicates renewals, and batches them for up to half a second when there are "
         "many. In etcd only the leader sees them.",
     ]
