@@ -80,7 +80,7 @@ STEPS = [
     build("build-tests", NATIVE, "build_default_tests"),
     # The manual and the conformance suite run these examples.
     build("build-programs", NATIVE,
-          "build_programs --example={leader_latch,fenced_postgres,conformance_driver}"),
+          "build_programs --example={leader,fenced_postgres,conformance_driver}"),
     build("build-broken-disk", NATIVE, "broken_disk --no-run"),
     build("build-simulation", SIMULATED, "scripts/simulate --build"),
     build("build-sample", SIMULATED, "sample --list >/dev/null"),
