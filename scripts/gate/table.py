@@ -153,7 +153,7 @@ STEPS = [
     *sampled(real("redis", "compat", "scripts/redis"), "scripts/redis python node php cli"),
     *sampled(real("etcd", "compat", "tests/compat/etcd/run"),
              "tests/compat/etcd/run --server ringfence --only large"),
-    *sampled(real("packages", "compat", "scripts/packages test"), "package_sample"),
+    *sampled(real("packages", "compat", "package_tests"), "package_sample"),
     *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
              f"{CLIENTS} fence election {SAFETY_RULES} && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),

@@ -106,6 +106,16 @@ pattern_seeds() {
     return "$code"
 }
 
+# All tests run on the installed Node, which is the oldest that the package supports. The files that
+# start Node run again on a current one.
+package_tests() {
+    local code=0 files
+    files=$(cd src/python/tests && grep -l NODE_APPLICATION test_*.py) || return
+    scripts/packages test || code=1
+    TESTED_NODE=26 scripts/packages test -k "${files//$'\n'/ or }" || code=1
+    return "$code"
+}
+
 # Locks, fenced transactions, the end of a former holder's work, stops and proclamations; and the
 # tests in Node.
 package_sample() {
