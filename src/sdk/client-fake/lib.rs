@@ -33,6 +33,9 @@ pub struct Node {
     cluster: Arc<FakeCluster>,
     /// Both ends of an idle connection to the member's port. While they exist, the system gives
     /// that port to no other test, whose server would answer in place of a killed member.
+    ///
+    /// The member's end closes first, so the port then stays reserved in `TIME_WAIT`. The cleanups
+    /// of a finished test's client go on meanwhile, and would close another test's sessions.
     _reservation: [TcpStream; 2],
 }
 
@@ -40,13 +43,14 @@ impl Node {
     pub fn start(id: u64, cluster: &Arc<FakeCluster>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
+        let caller = TcpStream::connect(address).unwrap();
         let mut node = Self {
             address,
             id,
             script: Arc::default(),
             runtime: None,
             cluster: cluster.clone(),
-            _reservation: [TcpStream::connect(address).unwrap(), listener.accept().unwrap().0],
+            _reservation: [listener.accept().unwrap().0, caller],
         };
         node.serve(listener);
         node
