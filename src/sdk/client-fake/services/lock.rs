@@ -29,7 +29,9 @@ impl Lock for Member {
     async fn try_acquire(&self, request: Request<v1::LockTryAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         self.serve("try_acquire", async || {
             let request = request.into_inner();
-            if !self.cluster.queue(&request.name).is_empty() {
+            // A slow machine makes the client repeat its request, which then finds its own claim.
+            let is_own = |claim: &v1::Claim| claim.session_id == request.session_id && claim.suffix == request.suffix;
+            if self.cluster.queue(&request.name).first().is_some_and(|owner| !is_own(owner)) {
                 return Err(status(Code::FailedPrecondition, "LOCK_HELD"));
             }
             let claim = self.cluster.claim(&request.name, request.session_id, &request.suffix, &request.value)?;
