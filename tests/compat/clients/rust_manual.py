@@ -72,6 +72,8 @@ def short_programs(stage: Stage) -> None:
         database.install_fence()
         if kind == "postgres":
             service = ["env", f"DATABASE_URL={database.addresses['rust']}", str(build()["service"])]
+            # Without this file each term fails at once, and a poll rarely sees the service lead.
+            (stage.directory / "prices.csv").write_text("prices")
             ship_by_request(Worker(stage, members, service))
             same("the orders that the service shipped", shipped_in(database), 1)
         ship(database, "", 1)
