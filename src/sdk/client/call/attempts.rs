@@ -119,6 +119,7 @@ impl Dispatcher {
                 biased;
                 answer = ask(Attempt { member: member.clone(), number, timeout }) => Some(answer),
                 () = self.overdue(&member, &plan, number, begun) => None,
+                () = self.abandoned_for_successor(&address, plan.safety) => None,
             };
             let verdict = match answer {
                 Some(Ok(body)) => {
@@ -146,6 +147,16 @@ impl Dispatcher {
         }
     }
 
+    /// Waits until an attempt should leave a deposed leader. A write that can't be repeated stays,
+    /// because only that member can still report its outcome. It finds the successor for the
+    /// client's other calls.
+    async fn abandoned_for_successor(&self, address: &Address, safety: Safety) {
+        self.deposed(address).await;
+        if safety == Safety::Once {
+            std::future::pending().await
+        }
+    }
+
     /// Checks that a member is alive before sending it a write that can't be retried. A hung member
     /// accepts the write but never answers, which would leave the outcome unknown. So a member that
     /// hasn't answered recently must first answer a read. If it doesn't, the client tries another
@@ -168,7 +179,12 @@ impl Dispatcher {
         let silent = || Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
         let left = plan.deadline.saturating_duration_since(Instant::now());
         let asked = Box::pin(timeout(left, member.progress.unless_silent(patience, asked)));
-        if let Some(answer) = asked.await.ok().flatten().unwrap_or_else(silent)? {
+        let answer = tokio::select! {
+            biased;
+            answer = asked => answer.ok().flatten(),
+            () = self.deposed(address) => None,
+        };
+        if let Some(answer) = answer.unwrap_or_else(silent)? {
             self.identify(address, answer.header).await.map_err(Verdict::NotDone)?;
             self.learn(answer);
         }

@@ -39,6 +39,8 @@ pub(crate) struct Dispatcher {
     locals: PerRuntime<Local>,
     /// Wakes the task that renews sessions, when the client has moved to another cluster.
     pub(crate) moved: Notify,
+    /// Wakes the calls that wait for a leader's successor, when a member has named a new one.
+    leader_named: Notify,
     router: Mutex<Router>,
     /// Lock order: lock this mutex before `router`.
     binding: Mutex<Binding>,
@@ -52,6 +54,8 @@ pub(super) struct Local {
     pool: Pool,
     pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
     pub(super) refresh: Mutex<Refresh>,
+    /// When slow calls may next ask who leads. Locked while one of them asks.
+    pub(super) next_round: tokio::sync::Mutex<Option<Instant>>,
     /// When the last background check for a rollback began.
     pub(super) rollback_checked: Mutex<Option<Instant>>,
 }
@@ -86,6 +90,7 @@ impl Dispatcher {
             retry,
             turnstile: Turnstile::new(),
             moved: Notify::new(),
+            leader_named: Notify::new(),
             dialer,
             locals: PerRuntime::new(),
             router: Mutex::new(Router::new(seeds, home)),
@@ -217,6 +222,22 @@ impl Dispatcher {
         router.outdated(term) || router.leader().is_none()
     }
 
+    /// The member's term, if it is the last leader that a member has named.
+    pub(super) fn term_of_leader(&self, address: &Address) -> Option<u64> {
+        self.router.lock().last_leader().filter(|(leader, _)| leader == address).map(|(_, term)| *term)
+    }
+
+    /// Waits until the client knows another leader, of a later term. Cancel safe.
+    pub(super) async fn succeeded(&self, leader: &Address, term: u64) {
+        loop {
+            let named = self.leader_named.notified();
+            if self.router.lock().last_leader().is_some_and(|(last, last_term)| last != leader && *last_term > term) {
+                return;
+            }
+            named.await;
+        }
+    }
+
     /// How often the client has moved to another cluster. Revisions from before and after a move
     /// aren't comparable.
     pub(crate) fn moves(&self) -> u64 {
@@ -292,11 +313,15 @@ impl Dispatcher {
             .and_then(address_of);
         let members = answer.members.iter().filter_map(address_of).collect();
         let known = leader.is_some();
-        let addresses = {
+        let (addresses, is_news) = {
             let mut router = self.router.lock();
+            let before = router.last_leader().cloned();
             router.learn(term, members, leader);
-            router.addresses()
+            (router.addresses(), router.last_leader() != before.as_ref())
         };
+        if is_news {
+            self.leader_named.notify_waiters();
+        }
         self.locals.all().iter().for_each(|local| local.pool.keep_only(&addresses));
         // Look the names up now, so that a failover doesn't wait for a name server.
         self.awaiting_lookup();

@@ -4,11 +4,11 @@
 //! shows no sign of that. So the client regularly checks that member with a read that needs a
 //! quorum. All of a client's open calls share the results. If a member fails the check, calls move
 //! away from it only if another member passes. So no call moves while the whole cluster has no
-//! leader.
+//! leader. A leader is also checked as soon as the client learns of its successor.
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
 use ringfence_proto::v1::Consistency;
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +25,12 @@ impl Dispatcher {
     /// prefer the healthy member. Cancel safe.
     pub(crate) async fn out_of_touch(self: &Arc<Self>, address: &Address) {
         loop {
-            sleep(jitter(PERIOD)).await;
+            let succeeded = self.term_of_leader(address).map(|term| self.succeeded(address, term));
+            tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(succeeded) => {}
+                () = sleep(jitter(PERIOD)) => {}
+            }
             if self.in_touch(address).await {
                 continue;
             }

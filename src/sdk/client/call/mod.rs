@@ -7,7 +7,8 @@
 //! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
 //! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
 //! `indirect` deals with proxies and balancers. `runtimes` gives each tokio runtime its own
-//! connections, and `pulse` shows whether a runtime still runs.
+//! connections, and `pulse` shows whether a runtime still runs. `succession` notices that a silent
+//! leader has a successor.
 
 mod attempts;
 mod backoff;
@@ -29,6 +30,7 @@ mod random;
 mod rollback;
 mod router;
 mod runtimes;
+mod succession;
 mod turnstile;
 mod verdict;
 

@@ -42,7 +42,7 @@ impl Dispatcher {
         }
     }
 
-    async fn shows_majority(&self, member: &Member, time: Duration) -> bool {
+    pub(super) async fn shows_majority(&self, member: &Member, time: Duration) -> bool {
         let check = async {
             let mut confirmed = member.confirmed.lock().await;
             if confirmed.is_none_or(|at| at + CHECK_AGE_MAX < Instant::now()) {

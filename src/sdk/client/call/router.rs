@@ -63,6 +63,9 @@ pub(crate) struct Router {
     home: usize,
     leader: Option<Address>,
     term: u64,
+    /// The last leader that a member list has named, and its term. Unlike `leader`, this outlasts
+    /// failures and elections.
+    last_leader: Option<(Address, u64)>,
 }
 
 impl Router {
@@ -75,7 +78,7 @@ impl Router {
             }
         }
         let home = home.checked_rem(nodes.len()).unwrap_or(0);
-        Self { nodes, home, leader: None, term: 0 }
+        Self { nodes, home, leader: None, term: 0, last_leader: None }
     }
 
     /// Picks the next member that isn't in `tried`, or returns `None` if all were tried.
@@ -124,6 +127,7 @@ impl Router {
     /// of different clusters can't be compared.
     pub(crate) fn forget_cluster(&mut self) {
         (self.leader, self.term) = (None, 0);
+        self.last_leader = None;
         for node in &mut self.nodes {
             (node.foreign, node.heard) = (false, None);
         }
@@ -198,6 +202,9 @@ impl Router {
         if let Some(node) = leader.as_ref().and_then(|leader| self.node(leader)) {
             node.foreign = false;
         }
+        if let Some(leader) = &leader {
+            self.last_leader = Some((leader.clone(), term));
+        }
         self.leader = leader;
     }
 
@@ -208,6 +215,10 @@ impl Router {
 
     pub(crate) fn leader(&self) -> Option<&Address> {
         self.leader.as_ref()
+    }
+
+    pub(crate) fn last_leader(&self) -> Option<&(Address, u64)> {
+        self.last_leader.as_ref()
     }
 
     pub(crate) fn addresses(&self) -> Vec<Address> {

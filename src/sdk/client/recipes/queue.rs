@@ -160,7 +160,7 @@ impl QueueWait<'_> {
     }
 
     /// Waits for the first of these: a response, the end of the session, a failed health check of
-    /// the member, a reason to repeat the call, or the deadline.
+    /// the member or the loss of its lead, a reason to repeat the call, or the deadline.
     async fn turn<A>(
         &self,
         open: &mut OpenCalls<'_, A>,
@@ -174,6 +174,8 @@ impl QueueWait<'_> {
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
         let mut must_repeat = Box::pin(self.must_repeat(address));
+        // A claim that is known to wait is slow at any leader, so its call asks nobody.
+        let mut deposed = Box::pin(OptionFuture::from((!self.queued).then(|| dispatcher.deposed(address))));
         loop {
             let ended = tokio::select! {
                 biased;
@@ -183,6 +185,7 @@ impl QueueWait<'_> {
                 Some(()) = OptionFuture::from(deadline.map(|end| sleep_until(end + GRACE))) => return Turn::OutOfTime,
                 ended = next_ended(open) => ended,
                 () = &mut must_repeat => return Turn::Repeat,
+                Some(()) = &mut deposed => return Turn::AskAgain,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("its health check failed"));
                     return Turn::AskAgain;

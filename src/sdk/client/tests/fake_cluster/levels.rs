@@ -1,8 +1,10 @@
 //! The client doesn't send requests that older members would misread.
 
+use std::sync::Arc;
+
 use ringfence_client::{Compare, DeleteOptions, Error, GetOptions, Op, PutOptions, Result, Txn};
 
-use ringfence_client_fake::connected;
+use ringfence_client_fake::{FakeCluster, Node, client};
 
 fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
     let error = result.unwrap_err();
@@ -13,7 +15,11 @@ fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
 
 #[tokio::test]
 async fn the_client_refuses_requests_above_the_clusters_feature_level() {
-    let (fake, nodes, client) = connected().await;
+    // Beside other members, a slow call would ask for the member list too.
+    let fake = Arc::new(FakeCluster::default());
+    let nodes = [Node::start(1, &fake)];
+    fake.lead(1);
+    let client = client(&nodes).await;
     let kv = client.kv();
     kv.put("key", "value").await.unwrap();
     let revision = fake.revision();
