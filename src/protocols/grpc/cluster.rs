@@ -93,7 +93,8 @@ impl cluster_server::Cluster for Cluster {
 
     async fn members(&self, request: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {
         if let Freshness::Linearizable = freshness(request.into_inner().consistency, 0)? {
-            self.service.fresh(Freshness::Linearizable).await.map_err(status)?;
+            // Clients check a member this way, which must not use up their rate.
+            self.service.uncounted().fresh(Freshness::Linearizable).await.map_err(status)?;
         }
         Ok(self.members_response())
     }

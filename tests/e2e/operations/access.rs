@@ -11,6 +11,7 @@ use ringfence_harness::{
     http,
     wait::{poll, until, within},
 };
+use ringfence_proto::v1;
 
 use crate::{
     common::{files, with_header, write_file},
@@ -132,6 +133,13 @@ async fn a_user_over_its_quota_is_refused_and_reported() {
     assert!(refused.await.body.contains("the anonymous user may have 2 requests a second"));
     let status = Cli::of(&cluster).object(&["cluster", "status"]).await;
     assert_eq!(status["members"][0]["bounded"][0], "(no name): 2 requests a second");
+
+    // Clients check a member with this call, so it must neither fail nor use up the rate.
+    let mut members = v1::cluster_client::ClusterClient::connect(format!("http://{address}")).await.unwrap();
+    for _ in 0..50 {
+        let consistency = v1::Consistency::Linearizable.into();
+        members.members(v1::ClusterMembersRequest { consistency }).await.unwrap();
+    }
 }
 
 #[tokio::test]
