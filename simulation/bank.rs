@@ -42,6 +42,11 @@ impl Expected {
             Bug::ReadersVoteNotCompared => Some("former-leader-of-three"),
             Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
             Bug::EachRestoreFounds => Some("restore-everywhere"),
+            Bug::TicketTermIgnored => Some("late-batch"),
+            Bug::EarlierVersionTrusted => Some("late-batch-at-old-leader"),
+            Bug::EveryCopyAdmitted => Some("repeated-batch"),
+            Bug::SnapshotHidesTicket => Some("batch-in-snapshot"),
+            Bug::MissingPlacementsIgnored => Some("batch-from-disk"),
             _ => None,
         }
     }
@@ -96,11 +101,11 @@ pub const EXPECTED: &[Expected] = expected! {
     ReleaseFreesSuccessor, Default, true, ["one_owner", "queue_order"];
     CancelledWaiterStays, Default, true, ["queue_order", "progress"];
     ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"];
-    TicketTermIgnored, Network, false, ["one_effect", "linearizable_keys"];
-    EveryCopyAdmitted, Network, false, ["one_effect", "linearizable_keys"];
-    SnapshotHidesTicket, Network, false, ["one_effect", "linearizable_keys"];
-    MissingPlacementsIgnored, Network, false, ["one_effect", "linearizable_keys"];
-    EarlierVersionTrusted, Network, false, ["one_effect", "linearizable_keys"];
+    TicketTermIgnored, Calm, true, ["scenario"];
+    EveryCopyAdmitted, Calm, true, ["scenario"];
+    SnapshotHidesTicket, Calm, true, ["scenario"];
+    MissingPlacementsIgnored, Calm, true, ["scenario"];
+    EarlierVersionTrusted, Calm, true, ["scenario"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"];
     ReaderOvertakesWriter, Default, true, ["queue_order", "one_owner"];

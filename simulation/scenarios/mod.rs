@@ -7,6 +7,7 @@
 use std::{pin::Pin, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
+use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::{Bug, bugs, seeded};
 
 use crate::{
@@ -20,6 +21,7 @@ mod change_left_behind;
 mod dead_endpoints;
 mod former_disk;
 mod former_leader;
+mod frozen_leader;
 mod lasting_faults;
 mod leader_cut_off;
 mod lone_founder;
@@ -34,6 +36,7 @@ mod restore;
 mod restore_everywhere;
 mod second_cluster;
 mod steps;
+mod write_fates;
 
 use steps::{ABOVE, DEADLINE};
 
@@ -187,6 +190,42 @@ pub const ALL: &[Scenario] = &[
         about: "the entries of two members of five are lost: the second doesn't follow the first as leader",
         plan: || default_timeouts(5),
         script: |world| Box::pin(lasting_faults::large_messages_of_two(world)),
+    },
+    Scenario {
+        name: "frozen-leader",
+        about: "the leader freezes, and clients reach its successor about as soon as a plain caller does",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(frozen_leader::script(world)),
+    },
+    Scenario {
+        name: "late-batch",
+        about: "a forwarded write arrives after its leader has lost the lead and won it again, and takes effect once",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::late_batch(world)),
+    },
+    Scenario {
+        name: "late-batch-at-old-leader",
+        about: "the same happens to a leader of an earlier version, which checks no tickets",
+        plan: || Plan { level: LEVEL_NEWEST - 1, ..default_timeouts(3) },
+        script: |world| Box::pin(write_fates::late_batch(world)),
+    },
+    Scenario {
+        name: "repeated-batch",
+        about: "a proxy delivers a forwarded write twice, and it takes effect once",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::repeated_batch(world)),
+    },
+    Scenario {
+        name: "batch-in-snapshot",
+        about: "a follower gets its own write only inside a snapshot, and doesn't send it again",
+        plan: || Plan { snapshot_entries: 20, keep_entries: 0, ..default_timeouts(3) },
+        script: |world| Box::pin(write_fates::batch_in_snapshot(world)),
+    },
+    Scenario {
+        name: "batch-from-disk",
+        about: "a follower gets its own write's entry without placements, and doesn't send it again",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::batch_from_disk(world)),
     },
 ];
 

@@ -108,6 +108,8 @@ pub(super) struct Net {
     pub(super) behind: BTreeSet<u64>,
     /// The time that each of a snapshot's first chunks takes.
     pub(super) snapshot_gap: Duration,
+    /// The time after which each forwarded batch arrives a second time, if it does.
+    pub(super) forwards_repeat_after: Option<Duration>,
     /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
     /// The number of messages that each kind of fault affected.
@@ -145,6 +147,7 @@ impl Net {
             behind: BTreeSet::new(),
             narrow: BTreeSet::new(),
             snapshot_gap: Duration::ZERO,
+            forwards_repeat_after: None,
             disturbances: Vec::new(),
             troubled: BTreeMap::new(),
         }
@@ -225,6 +228,9 @@ impl Net {
         if message.kind == "stream" && self.behind.contains(&message.to) {
             // openraft keeps a follower's entries until its stream fails, here by a timeout.
             return Fate::Hang;
+        }
+        if let Some(late) = self.forwards_repeat_after.filter(|_| message.kind == "forward") {
+            return Fate::Twice(late);
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages

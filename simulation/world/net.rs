@@ -49,6 +49,11 @@ impl World {
         self.note_weather();
     }
 
+    /// Delivers each forwarded batch again after this time, as a proxy between members may.
+    pub fn repeat_forwarded(&self, late: Duration) {
+        self.inner().net.forwards_repeat_after = Some(late);
+    }
+
     /// Makes each of a snapshot's first chunks take this long. Zero ends that.
     pub fn slow_snapshots(&self, gap: Duration) {
         self.inner().net.snapshot_gap = gap;
@@ -130,6 +135,7 @@ impl World {
         }
         self.inner().net.slow.clear();
         self.inner().net.narrow.clear();
+        self.inner().net.forwards_repeat_after = None;
         self.inner().net.disturbances.clear();
         self.messages(MessageFaults::default());
     }

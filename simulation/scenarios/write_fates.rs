@@ -1,0 +1,151 @@
+//! A follower forwards one plain write, and can't tell from the leader's answer what became of it.
+//!
+//! Each script hides the write's fate in another way. The write takes effect once in all of them.
+//! Its caller sees success, unless the follower's log leaves a doubt.
+
+use std::time::Duration;
+
+use madsim::task::JoinHandle;
+use ringfence_consensus::Membership as _;
+use ringfence_proto::v1::{PutRequest, kv_client::KvClient};
+use tokio::time::sleep;
+
+use super::steps::{ABOVE, DEADLINE, agreed, said, transfer, until_true};
+use crate::{
+    availability::serves,
+    world::{Kept, Machine, World, client, endpoint, until},
+};
+
+const KEY: &str = "fate";
+const CALLER: u32 = 1;
+/// The delay of a late batch: longer than two hand-overs, and shorter than its caller's patience.
+const LATE: Duration = Duration::from_secs(3);
+/// A write has left the follower after this time.
+const FORWARDED_WITHIN: Duration = Duration::from_millis(80);
+/// A new leader has logged its early clock entries after this time.
+const QUIET_AFTER: Duration = Duration::from_secs(8);
+
+/// The plain write, which ends with `Ok` if it succeeded.
+type Write = JoinHandle<Result<(), String>>;
+
+#[derive(Clone, Copy)]
+struct Roles {
+    leader: u64,
+    sender: u64,
+    other: u64,
+}
+
+/// The batch is held up on its way, while its leader loses the lead and wins it again.
+pub(super) async fn late_batch(world: World) -> Result<(), String> {
+    let Roles { leader, sender, other } = roles(&world).await?;
+    world.slow_link(Machine::Server(sender), Machine::Server(leader), LATE);
+    let write = forward(&world, sender).await;
+    world.heal_network();
+    world.on_client(ABOVE, transfer(vec![leader], Some(other))).await?;
+    world.on_client(ABOVE, serves(sender, DEADLINE)).await?;
+    world.on_client(ABOVE, transfer(vec![other], Some(leader))).await?;
+    succeeds_once(&world, write).await
+}
+
+/// A proxy between the members delivers the batch again, after the caller has its answer.
+pub(super) async fn repeated_batch(world: World) -> Result<(), String> {
+    let sender = roles(&world).await?.sender;
+    world.repeat_forwarded(LATE);
+    let write = forward(&world, sender).await;
+    world.heal_network();
+    succeeds_once(&world, write).await
+}
+
+/// The follower gets the batch's entry only inside the next leader's snapshot.
+pub(super) async fn batch_in_snapshot(world: World) -> Result<(), String> {
+    let roles = roles(&world).await?;
+    let write = commit_unseen(&world, roles).await;
+    let entry = applied(&world, roles.leader);
+    while world.node(roles.other).is_some_and(|node| node.status().purged < entry) {
+        world.propose_empty(roles.leader);
+        sleep(Duration::from_millis(10)).await;
+    }
+    world.kill(roles.leader, Kept::All);
+    world.withhold_entries(roles.sender, false);
+    stays_unknown(&world, write).await?;
+    world.boot(roles.leader);
+    Ok(())
+}
+
+/// The follower gets the batch's entry from the leader's disk, where it has no placements.
+pub(super) async fn batch_from_disk(world: World) -> Result<(), String> {
+    let roles = roles(&world).await?;
+    let write = commit_unseen(&world, roles).await;
+    let entry = applied(&world, roles.leader);
+    // Later entries push the batch out of the leader's cache within a second.
+    for _ in 0..15 {
+        world.propose_empty(roles.leader);
+        sleep(Duration::from_millis(100)).await;
+    }
+    world.withhold_entries(roles.sender, false);
+    until_true("the entry on the follower", || applied(&world, roles.sender) >= entry).await?;
+    world.on_client(ABOVE, transfer(vec![roles.leader], Some(roles.other))).await?;
+    stays_unknown(&world, write).await
+}
+
+/// Waits until the cluster is idle, and assigns the roles.
+async fn roles(world: &World) -> Result<Roles, String> {
+    let all = world.servers();
+    for id in all.clone() {
+        world.on_client(ABOVE, until("a write and a read", move || serves(id, DEADLINE))).await?;
+    }
+    sleep(QUIET_AFTER).await;
+    let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    match all.into_iter().filter(|id| *id != leader).collect::<Vec<_>>()[..] {
+        [sender, other] => Ok(Roles { leader, sender, other }),
+        _ => Err("the scenario needs three servers".to_owned()),
+    }
+}
+
+/// Starts the write at `sender`, and waits until that server has forwarded it.
+async fn forward(world: &World, sender: u64) -> Write {
+    let write = world.spawn_on_client(CALLER, async move {
+        let mut kv = KvClient::connect(endpoint(sender)).await.map_err(|error| error.to_string())?;
+        let put = PutRequest { key: KEY.into(), ..PutRequest::default() };
+        kv.put(put).await.map(drop).map_err(|status| status.to_string())
+    });
+    sleep(FORWARDED_WITHIN).await;
+    write
+}
+
+/// Lets the others commit the write, while its sender gets neither the answer nor the entry.
+async fn commit_unseen(world: &World, Roles { leader, sender, .. }: Roles) -> Write {
+    world.withhold_entries(sender, true);
+    world.link(Machine::Server(leader), Machine::Server(sender), false);
+    let write = forward(world, sender).await;
+    world.heal_network();
+    sleep(FORWARDED_WITHIN).await;
+    write
+}
+
+fn applied(world: &World, id: u64) -> u64 {
+    world.node(id).map_or(0, |node| node.status().applied)
+}
+
+async fn succeeds_once(world: &World, write: Write) -> Result<(), String> {
+    let outcome = write.await.map_err(|error| error.to_string())?;
+    applied_once(world).await?;
+    outcome.map_err(|error| format!("the write has failed: {error}"))
+}
+
+/// A success would show that the script has missed the doubt that it aims at.
+async fn stays_unknown(world: &World, write: Write) -> Result<(), String> {
+    let outcome = write.await.map_err(|error| error.to_string())?;
+    applied_once(world).await?;
+    if outcome.is_ok() { Err("the follower knew the write's fate".to_owned()) } else { Ok(()) }
+}
+
+async fn applied_once(world: &World) -> Result<(), String> {
+    sleep(2 * LATE).await;
+    let servers = world.servers();
+    let read = async move { client(&servers, DEADLINE)?.kv().get(KEY).await.map_err(said) };
+    match world.on_client(ABOVE, read).await?.map_or(0, |kv| kv.version) {
+        1 => Ok(()),
+        times => Err(format!("the write took effect {times} times")),
+    }
+}
