@@ -20,6 +20,7 @@ mod compaction;
 mod consensus_slot;
 mod dispatch;
 mod errors;
+mod flights;
 mod group;
 mod inner;
 mod interest;
