@@ -349,7 +349,10 @@ impl<'a> Connection<'a> {
             return vec![Err(Failure::Close)];
         }
         self.pipeline.backlog.has_more = self.pipeline.goes_on() || !self.socket.input.is_empty();
+        assert!(!self.pipeline.is_running, "a resent batch could follow the next one");
+        self.pipeline.is_running = true;
         let results = Box::pin(self.shared.executor.run(tasks, self.written, &mut self.pipeline.backlog)).await;
+        self.pipeline.is_running = false;
         match results.last() {
             Some(Ok(done)) => (self.database, self.written) = (done.database, done.revision),
             Some(Err(failure)) => self.closes |= failure.is_loading() && self.shared.members.is_leaderless(),

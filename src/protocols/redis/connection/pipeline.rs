@@ -20,6 +20,8 @@ pub struct Pipeline {
     /// The request after the waiting ones, which must run by itself.
     pub single: Option<Result<Vec<Bytes>, Error>>,
     pub backlog: Backlog,
+    /// A batch is with the executor, which goes on with it even if the connection stops waiting.
+    pub is_running: bool,
 }
 
 pub struct Waiting {
