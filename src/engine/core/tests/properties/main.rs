@@ -5,6 +5,7 @@ mod generate;
 mod large_tree;
 mod level_2;
 mod level_3;
+mod level_5;
 mod model;
 mod order;
 mod released;

@@ -3,8 +3,9 @@
 //! the same log as members that run an older release.
 //!
 //! The expected results come from these commits: 628441e for `released.hashes`, 72fe5b4 for
-//! `released-2.hashes`, c3e6907 for `released-3.hashes`, and 3c850d25 for `released-4.hashes`.
-//! Never change those files, or the strategies that generate the logs.
+//! `released-2.hashes`, c3e6907 for `released-3.hashes`, 3c850d25 for `released-4.hashes`, and
+//! bc4774d4 for `released-5.hashes`. Never change those files, or the strategies that generate the
+//! logs.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -21,7 +22,7 @@ use ringfence_core::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{generate, level_2, level_3};
+use crate::{generate, level_2, level_3, level_5};
 
 /// The number of logs of each kind.
 const LOGS: usize = 192;
@@ -141,6 +142,17 @@ fn logs_of_level_4() -> Vec<Vec<Entry>> {
     let raise = Entry { requests: vec![Command::SetInstance { instance: 7 }.into()], ..Entry::default() };
     let earlier = [logs_of_level_2(), logs_of_level_3()].into_iter().flatten().step_by(2);
     earlier.map(|log| [vec![raise.clone()], log].concat()).collect()
+}
+
+fn logs_of_level_5() -> Vec<Vec<Entry>> {
+    let (mut runner, any) = (TestRunner::deterministic(), level_5::entries());
+    let mut logs: Vec<Vec<Entry>> = (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current()).collect();
+    logs.push(level_5::at_the_limits());
+    for mut log in logs_of_level_4().into_iter().step_by(2) {
+        log[0].requests.push(Command::RaiseLevel { level: 5 }.into());
+        logs.push(log);
+    }
+    logs
 }
 
 fn up_to_level(highest: u32, mut logs: Vec<Vec<Entry>>) -> Vec<Vec<Entry>> {
@@ -265,6 +277,11 @@ fn logs_of_level_3_match_their_released_results() {
 #[test]
 fn logs_of_level_4_match_their_released_results() {
     assert_same(include_str!("released-4.hashes"), &lines(&logs_of_level_4()));
+}
+
+#[test]
+fn logs_of_level_5_match_their_released_results() {
+    assert_same(include_str!("released-5.hashes"), &lines(&logs_of_level_5()));
 }
 
 fn assert_same(expected: &str, actual: &str) {
