@@ -234,11 +234,13 @@ mod tests {
         assert_eq!([warnings.next(), warnings.next()], [Some(2), None]);
     }
 
-    /// The default backlog of 128 would leave the later connections unanswered.
+    /// The default backlog of 128 would leave the later connections unanswered. macOS allows no
+    /// larger one, so the test stays below that number there.
     #[tokio::test]
     async fn hundreds_of_connections_can_wait_to_be_accepted() {
         let port = Incoming::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
-        for _ in 0..500 {
+        let connections = if cfg!(target_os = "macos") { 100 } else { 500 };
+        for _ in 0..connections {
             timeout(Duration::from_secs(30), TcpStream::connect(port.address().unwrap())).await.unwrap().unwrap();
         }
     }
