@@ -169,6 +169,7 @@ func (r *route) invoke(ctx context.Context, method string, request any, reply re
 }
 
 func (r *route) invokeOn(ctx context.Context, conn *grpc.ClientConn, method string, request any, reply response) error {
+	defer r.reportWhileSlow(ctx)()
 	if err := conn.Invoke(ctx, method, request, reply); err != nil {
 		return err
 	}

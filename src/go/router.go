@@ -39,16 +39,18 @@ func (h *history) includes(header *pb.ResponseHeader) bool {
 }
 
 // A route is a connection to a member that has shown a majority. It ends when the connection
-// breaks or the router picks another member.
+// breaks, the router picks another member, or the lookout finds a later leader.
 type route struct {
 	*link
 	member uint64
 	// Unless the route is direct, a proxy may cut a call that is silent for long.
 	isDirect bool
 	answers  atomic.Uint64
-	history  *history
-	ctx      context.Context
-	end      context.CancelFunc
+	// Slow calls raise this.
+	slow    signal
+	history *history
+	ctx     context.Context
+	end     context.CancelFunc
 }
 
 // accept notes an answer's revision, and refuses the answer of another cluster.
@@ -145,7 +147,7 @@ func (r *router) run() {
 	for found := r.findMember(); found != nil; found = r.findMember() {
 		r.learnHosts(found)
 		r.prune(found.link)
-		r.supervise(r.adopt(found), found.Leader)
+		r.supervise(r.adopt(found), found)
 		pause(r.running, 0)
 	}
 	for _, h := range r.hosts {
@@ -157,7 +159,8 @@ func (r *router) run() {
 }
 
 // supervise returns when there is a reason to look for another member.
-func (r *router) supervise(current *route, leader uint64) {
+func (r *router) supervise(current *route, found *finding) {
+	defer r.startLookout(current, found)()
 	for {
 		select {
 		case <-current.ctx.Done():
@@ -172,7 +175,7 @@ func (r *router) supervise(current *route, leader uint64) {
 			if status.Code(answer.err) == codes.DeadlineExceeded && current.traffic.isBusy(pingInterval) {
 				answer = probe(current.ctx, current.link, current.bypass, true, probeTimeout)
 			}
-			if answer.err != nil || answer.Leader != leader ||
+			if answer.err != nil || answer.Leader != found.Leader ||
 				answer.Header.GetRevision() < floor || current.accept(answer.Header) != nil {
 				return
 			}
@@ -197,6 +200,7 @@ func (r *router) adopt(found *finding) *route {
 		old.end()
 	}
 	next := &route{link: found.link, member: found.Header.GetNodeId(), isDirect: found.isDirect, history: r.history}
+	next.slow = make(signal, 1)
 	next.ctx, next.end = context.WithCancel(r.running)
 	_ = next.accept(found.Header) // A refusal ends the route.
 	// gRPC would reconnect by itself, perhaps to another cluster.

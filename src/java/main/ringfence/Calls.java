@@ -57,6 +57,7 @@ final class Calls {
     this.isTimeoutFirm = isTimeoutFirm;
     timer.setRemoveOnCancelPolicy(true);
     spawn(() -> router.run(this));
+    spawn(router.lookout::run);
   }
 
   static Thread daemon(String name, Runnable job) {

@@ -28,7 +28,7 @@ final class Link {
   /** Connects only when a ping or a renewal is stuck behind a transfer on the channel. */
   final ManagedChannel bypass;
 
-  private final String target;
+  final String target;
 
   Link(Host host, String ip, ChannelCredentials credentials) {
     this.host = host;

@@ -7,11 +7,18 @@ import java.util.concurrent.atomic.AtomicLong;
 import ringfence.v1.Common.ResponseHeader;
 
 /**
- * A connection to a member that has shown a majority. It ends when the connection breaks or the
- * router picks another member. Unless it is direct, a proxy may cut a call that is silent for long.
+ * A connection to a member that has shown a majority. It ends when the connection breaks, the
+ * router picks another member, or the lookout finds a later leader. Unless it is direct, a proxy
+ * may cut a call that is silent for long.
  */
 record Route(
-    Link link, long member, boolean isDirect, History history, TokenFile token, Ending ending) {
+    Link link,
+    long member,
+    boolean isDirect,
+    History history,
+    TokenFile token,
+    Ending ending,
+    Lookout lookout) {
   private static final Metadata.Key<String> GAVE_UP =
       Metadata.Key.of("ringfence-gave-up", Metadata.ASCII_STRING_MARSHALLER);
 
@@ -61,7 +68,7 @@ record Route(
 
   /** Starts a call that may outlive the route. */
   <Q, A> CompletableFuture<A> send(Rpc<Q, A> rpc, Q request) {
-    return rpc.send(link.channel, token.headers(), request, this::accept);
+    return lookout.track(this, rpc.send(link.channel, token.headers(), request, this::accept));
   }
 
   /** Like {@link #send}, but says why the holder gave up, unless the cause is empty. */
@@ -70,12 +77,12 @@ record Route(
     if (!cause.isEmpty()) {
       headers.put(GAVE_UP, cause);
     }
-    return rpc.send(link.channel, headers, request, this::accept);
+    return lookout.track(this, rpc.send(link.channel, headers, request, this::accept));
   }
 
   /** Like {@link #send}, but doesn't wait behind a transfer. */
   <Q, A> CompletableFuture<A> sendOnBypass(Rpc<Q, A> rpc, Q request) {
-    return rpc.send(link.bypass, token.headers(), request, this::accept);
+    return lookout.track(this, rpc.send(link.bypass, token.headers(), request, this::accept));
   }
 
   <Q, A> A call(Rpc<Q, A> rpc, Q request, Limit limit) throws InterruptedException {

@@ -39,6 +39,7 @@ final class Router {
   private volatile Ending changed = new Ending();
 
   private final Map<String, Host> hosts = new ConcurrentHashMap<>();
+  final Lookout lookout = new Lookout(hosts.values());
 
   /** Links of former routes, whose last calls may still be open. */
   private final Set<Link> retired = ConcurrentHashMap.newKeySet();
@@ -124,7 +125,7 @@ final class Router {
       if (openCalls.get() > 0) {
         long floor = current.history().revision.get();
         var ping = link.ask(link.channel, true);
-        Limit limit = Limit.of(PING_INTERVAL);
+        Limit limit = Limit.of(PING_INTERVAL, current.ending());
         if (!limit.await(ping) && isBusy(PING_INTERVAL)) {
           ping.cancel(false);
           ping = link.ask(link.bypass, true);
@@ -163,7 +164,7 @@ final class Router {
       link.channel.notifyWhenStateChanged(
           ConnectivityState.READY, () -> ending.end("the connection broke"));
       boolean isDirect = link.isDirect(found.answer());
-      current = new Route(link, header.getNodeId(), isDirect, history, token, ending);
+      current = new Route(link, header.getNodeId(), isDirect, history, token, ending, lookout);
       Ending change = changed;
       changed = new Ending();
       change.end("there is a new route");
@@ -171,6 +172,7 @@ final class Router {
         old.ending().end("another member answered first");
       }
     }
+    lookout.follow(current, header.getTerm());
     doubts.drainPermits();
   }
 
