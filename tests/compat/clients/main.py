@@ -17,6 +17,7 @@ import builds
 import campaigns  # noqa: F401 (It adds its scenarios.)
 import election
 import fleet
+import frozen
 import holders
 import libraries
 import losses
@@ -31,7 +32,7 @@ from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 # The suite without a number has them all. `fleet` is the trial of the manuals' importers.
-RULES = [*map(str, range(1, 25)), "fleet"]
+RULES = [*map(str, range(1, 26)), "fleet"]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
@@ -39,7 +40,7 @@ FOR_STUBS = re.compile(
     r"[12568]-.*|3-forced_release.*|4-(hung_member|narrow_link|rolling_restart)|7-place_in.*"
 )
 THREE_MEMBERS = re.compile(
-    r"4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-"
+    r"4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-|25-"
 )
 Tests = dict[str, Callable[[], object]]
 
@@ -202,6 +203,10 @@ def main() -> None:
             share = partial(holders.share, seconds=int(rest[0]) if rest else 600)
             driver = {"stubs": builds.DRIVERS["stubs"]()}
             results = [run_one("holders", partial(play, "holders", share, driver))]
+        case ["frozen", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
+            compare = partial(frozen.measure, times=max(int(rest[0]), 1) if rest else 10)
+            drivers = {name: builds.DRIVERS[name]() for name in election.CLIENTS}
+            results = [run_one("frozen", partial(play, "frozen", compare, drivers))]
         case ["bench", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
             measure = partial(bench, count=max(int(rest[0]), 2) if rest else 200)
             results = [run_one("bench", partial(play, "bench", measure, {}))]
