@@ -1,8 +1,13 @@
-"""How long clients of the peers wait when the leader is killed or cut off, again and again. See scripts/failover, which builds what this runs."""
+"""How long etcd's and ZooKeeper's clients wait when the leader is killed, frozen or cut off.
+
+etcd's client also calls Ringfence. See scripts/failover, which builds what this runs.
+"""
 
 import argparse
 import contextlib
 import json
+import os
+import signal
 import statistics
 import subprocess
 import time
@@ -11,18 +16,22 @@ from pathlib import Path
 
 from testbed import Failed, until
 
+from .failover_report import SAME_CLIENT
 from .partition import OwnNetwork
 from .systems import TITLES, Etcd, ZooKeeper
+from .systems.as_etcd import RingfenceAsEtcd
 from .systems.common import end_in_order
 from .systems.system import SystemInSetting
 
-PEERS = {"etcd": Etcd, "zookeeper": ZooKeeper}
+PEERS = {"ringfence": RingfenceAsEtcd, "etcd": Etcd, "zookeeper": ZooKeeper}
 NODES = 3
 # As in the example that does the same on Ringfence: before each time everything goes its way again, and then it is watched.
 CALM_S, LOOK_S, BRIEF_LOOK_S = 2, 8, 4
 # Clients get at least so long to find the next leader, however late it is elected.
 RECONNECT_S = 3
-KINDS = [("write_ms", "write"), ("grant_ms", "lock granted"), ("event_ms", "change seen")]
+KINDS = [("write_ms", "write"), ("grant_ms", "lock granted"), ("event_ms", "change seen"), ("plain_ms", "plain write")]
+# A plain writer whose last success is older still waits for a call.
+IDLE_MS_MAX = 500
 
 
 class Gone(Exception):
@@ -33,7 +42,8 @@ class Clients:
     """The program whose clients write, take locks, and watch."""
 
     def __init__(self, versus, system):
-        command = [versus / "ringfence-versus-failover", system.name, "--endpoints", system.endpoints]
+        client = "zookeeper" if system.name == "zookeeper" else "etcd"
+        command = [versus / "ringfence-versus-failover", client, "--endpoints", system.endpoints]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         self.process = subprocess.Popen(command, **pipes)
 
@@ -50,6 +60,17 @@ class Clients:
             raise Gone
         return json.loads(line)
 
+    def figures(self, lost_member: int) -> dict[str, float] | None:
+        """Returns None while a plain writer at another member waits, because its call may yet fail."""
+        told = self.told()
+        writers = [one for member, one in enumerate(told.pop("plain", [])) if member != lost_member]
+        if any(one["idle_ms"] > IDLE_MS_MAX for one in writers):
+            return None
+        if writers:
+            told["plain_ms"] = max(one["gap_ms"] for one in writers)
+            told["failed_calls"] = sum(one["failed_calls"] for one in writers)
+        return told
+
     def end(self):
         with contextlib.suppress(BrokenPipeError):
             self.process.stdin.close()
@@ -61,9 +82,16 @@ def leader(system):
 
 
 @contextlib.contextmanager
-def lost(system: SystemInSetting, member: int) -> Iterator[None]:
-    """Cuts the member off if the system has its own network, or else kills it. Then brings it back."""
-    if isinstance(system.setting, OwnNetwork):
+def lost(system: SystemInSetting, member: int, freezes: bool) -> Iterator[None]:
+    """Freezes or kills the member, or cuts it off if the system has its own network. Then brings it back."""
+    if freezes:
+        system.servers.processes[member].send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            system.servers.processes[member].send_signal(signal.SIGCONT)
+        system.servers.until_caught_up(member)
+    elif isinstance(system.setting, OwnNetwork):
         with system.setting.cut_off(system.servers, member):
             yield
         system.servers.until_caught_up(member)
@@ -73,15 +101,15 @@ def lost(system: SystemInSetting, member: int) -> Iterator[None]:
         system.launch(member)
 
 
-def one(system, clients, look_s):
+def one(system: SystemInSetting, clients: Clients, look_s: float, freezes: bool) -> tuple[dict[str, object], int]:
     """Takes the leader away, and returns the clients' longest waits and the next leader."""
     led = leader(system)
     clients.say("clear")
-    with lost(system, led):
+    with lost(system, led, freezes):
         time.sleep(look_s - RECONNECT_S)
         until("another member leads", lambda: set(system.leaders()) - {led})
         time.sleep(RECONNECT_S)
-        took = clients.told()
+        took = until("the plain writers go on", lambda: clients.figures(led))
     return {"leader": f"n{led}", **took}, leader(system)
 
 
@@ -90,7 +118,9 @@ def measure(system, given):
     system.tight = given.tight
     if given.partition:
         system.setting = OwnNetwork(NODES)
-    settings = ", ".join(flag for flag in ("partition", "tight") if getattr(given, flag)) or "default"
+    settings = ", ".join(flag for flag in ("partition", "frozen", "tight") if getattr(given, flag)) or "default"
+    if name == "ringfence":
+        settings += f", {SAME_CLIENT}"
     took, moved = [], 0
     try:
         system.start(NODES)
@@ -102,7 +132,7 @@ def measure(system, given):
             for number in range(1, given.times + 1):
                 time.sleep(CALM_S)
                 moved += leads not in (None, leader(system))
-                longest, leads = one(system, clients, BRIEF_LOOK_S if given.brief else LOOK_S)
+                longest, leads = one(system, clients, BRIEF_LOOK_S if given.brief else LOOK_S, given.frozen)
                 took.append(longest)
                 told = {"system": name, "settings": settings, "time": number, **took[-1]}
                 print(json.dumps(told) if given.json else line(number, took[-1]), flush=True)
@@ -112,13 +142,15 @@ def measure(system, given):
         system.stop()
     if not given.json:
         for key, what in KINDS:
-            print(f"{TITLES[name]}, {settings} settings: longest without a {what}, ms: {spread([one[key] for one in took])}", flush=True)
+            if key in took[0]:
+                print(f"{TITLES[name]}, {settings}: longest without a {what}, ms: {spread([one[key] for one in took])}", flush=True)
+        print(f"failed calls: {sum(one['failed_calls'] for one in took)}")
         print(f"the leader changed {moved} times without a fault")
 
 
 def line(number, one):
-    longest = ", ".join(f"without a {what} {one[key]:7.1f} ms" for key, what in KINDS)
-    return f"{number:>3}: node {one['leader']} led; longest {longest}"
+    longest = ", ".join(f"without a {what} {one[key]:7.1f} ms" for key, what in KINDS if key in one)
+    return f"{number:>3}: node {one['leader']} led; longest {longest}; {one['failed_calls']} calls failed"
 
 
 def spread(times):
@@ -133,7 +165,9 @@ def main():
     parser.add_argument("--peers", required=True)
     parser.add_argument("--times", type=int, required=True)
     parser.add_argument("--tight", action="store_true")
-    parser.add_argument("--partition", action="store_true")
+    way = parser.add_mutually_exclusive_group()
+    way.add_argument("--partition", action="store_true")
+    way.add_argument("--freeze", action="store_true", dest="frozen")
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--brief", action="store_true")
     given = parser.parse_args()
@@ -142,9 +176,10 @@ def main():
     for name in names:
         if name not in PEERS:
             parser.error(f"{name} isn't known; peers are etcd and zookeeper")
+    programs = Path(os.environ["RINGFENCED"]).parent
     try:
         # ZooKeeper may have to fetch its jars, which it can't do in a network of its own.
-        for system in [PEERS[name](None, given.versus) for name in names]:
+        for system in [PEERS[name](programs, given.versus) for name in names]:
             measure(system, given)
     except Failed as error:
         raise SystemExit(str(error))

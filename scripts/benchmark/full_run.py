@@ -100,19 +100,21 @@ def output_of(command: list[str], given: Namespace) -> tuple[str, int]:
             raise
 
 
-def failover(system: str, flags: list[str], given: Namespace) -> Results:
+def failover(system: str, flags: list[str], given: Namespace, same_client: bool = False) -> Results:
+    """With `same_client`, etcd's client calls Ringfence."""
     if "--partition" in flags and os.geteuid() != 0:
         raise Skipped("cutting off a leader needs root")
     times = str(1 if given.quick else FAILOVERS)
     command = ["scripts/failover", times]
-    if system != "ringfence":
+    if same_client or system != "ringfence":
         command = [sys.executable, "-m", "benchmark.failover", str(given.versus)]
         command += ["--peers", system, "--times", times]
     output, code = output_of([*command, "--brief", *flags], given)
     if code:
         raise RuntimeError(f"the measurement exited with {code}")
     lines = [json.loads(line) for line in output.splitlines()]
-    waits = [{key: ms for key, ms in line.items() if key.endswith("_ms")} for line in lines]
+    keys = [key for key in lines[0] if key.endswith("_ms") or key == "failed_calls"]
+    waits = [{key: line[key] for key in keys} for line in lines]
     return {"failover": {f"{system}, {lines[0]['settings']}": waits}}
 
 
@@ -148,6 +150,16 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
     "failover-cut-etcd": partial(failover, "etcd", ["--partition"]),
     "failover-cut-tight-etcd": partial(failover, "etcd", ["--partition", "--tight"]),
     "failover-cut-tight-ringfence": partial(failover, "ringfence", ["--partition", "--tight"]),
+    "failover-frozen-ringfence": partial(failover, "ringfence", ["--freeze"]),
+    "failover-frozen-etcd": partial(failover, "etcd", ["--freeze"]),
+    "failover-frozen-tight-etcd": partial(failover, "etcd", ["--freeze", "--tight"]),
+    **{
+        f"failover{fault}{tuning}-same-client": partial(
+            failover, "ringfence", [*flags, *tight], same_client=True
+        )
+        for fault, flags in (("", []), ("-cut", ["--partition"]), ("-frozen", ["--freeze"]))
+        for tuning, tight in (("", []), ("-tight", ["--tight"]))
+    },
     "java-client": with_java_client,
     "own-clients": with_own_clients,
     **{f"setting-{name}": partial(in_setting, name) for name in ("machine", "regions")},
@@ -155,6 +167,8 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
     "failover-cut-zookeeper": partial(failover, "zookeeper", ["--partition"]),
     "failover-tight-zookeeper": partial(failover, "zookeeper", ["--tight"]),
     "failover-cut-tight-zookeeper": partial(failover, "zookeeper", ["--partition", "--tight"]),
+    "failover-frozen-zookeeper": partial(failover, "zookeeper", ["--freeze"]),
+    "failover-frozen-tight-zookeeper": partial(failover, "zookeeper", ["--freeze", "--tight"]),
     "storm-ringfence": partial(at_scale, "ringfence"),
 }
 # Only `--parts` runs the others.

@@ -85,7 +85,7 @@ def parts(everything: dict) -> Iterator[str]:
         yield "## When the leader is lost"
     if everything["failover"]:
         yield failover_report.INTRODUCTION
-        yield table(*failover_report.table(everything["failover"]), labels=2)
+        yield table(*failover_report.table(everything["failover"]), labels=3)
         yield "\n".join(f"- {one}" for one in failover_report.METHOD)
     if rows := list(storm.rows(everything["storm"])):
         yield from (storm.INTRODUCTION, table(storm.HEAD, rows))

@@ -110,7 +110,17 @@ class Fairness(unittest.TestCase):
         waits = {"etcd, partition, tight": 3, "etcd, tight": 2, "etcd, default": 1}
         head, rows = failover_report.table({name: [{"write_ms": ms}] for name, ms in waits.items()})
         wanted = [["Killed", "Cut off"], ["1, n = 1", spread.ABSENT], ["2, n = 1", "3, n = 1"]]
-        self.assertEqual([row[2:] for row in [head, *rows]], wanted)
+        self.assertEqual([row[3:-1] for row in [head, *rows]], wanted)
+
+    def test_each_kind_of_caller_has_its_own_pause_and_failed_calls(self) -> None:
+        same = [{"write_ms": 1.0, "plain_ms": 2, "failed_calls": 3}] * 2
+        own = [{"write_ms": 4.0, "failed_calls": 5}]
+        head, rows = failover_report.table(
+            {"ringfence, frozen, etcd's client": same, "ringfence, frozen": own}
+        )
+        self.assertEqual(head[3:], ["Frozen", "Failed calls"])
+        wanted = [("Plain", "2", "6"), ("Repeating", "1", spread.ABSENT), ("Own client", "4", "5")]
+        self.assertEqual([(row[0], row[3][0], row[4]) for row in rows], wanted)
 
 
 class Benchmark(unittest.TestCase):

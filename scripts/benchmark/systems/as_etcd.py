@@ -7,7 +7,7 @@ from pathlib import Path
 
 from testbed.members import Members
 
-from .etcd import LACKING, client_command
+from .etcd import LACKING, client_command, leads
 from .ringfence import plain_members, version_of
 from .setting import MACHINE, Setting
 from .system import SystemInSetting, trusting
@@ -24,6 +24,12 @@ class RingfenceAsEtcd(SystemInSetting):
 
     def configured(self, nodes: int) -> Members:
         members = plain_members(self.programs, self.home, nodes, self.cleanups)
+        if self.tight:
+            members.flags += [
+                "--heartbeat-ms=20",
+                "--election-timeout-ms-min=100",
+                "--election-timeout-ms-max=200",
+            ]
         if self.certs:
             members.tls = trusting(self.certs)
             members.flags += [f"--peer-tls-ca={self.certs}/ca.pem"]
@@ -35,6 +41,9 @@ class RingfenceAsEtcd(SystemInSetting):
 
     def serves(self, member: int) -> bool:
         return self.servers.request(member, "GET", "/health", timeout_s=2)[0] == 200
+
+    def leaders(self) -> list[int]:
+        return [member for member, port in enumerate(self.servers.ports) if leads(port)]
 
     def knows(self, workload: str) -> bool:
         return workload not in LACKING

@@ -53,7 +53,7 @@ class SystemInSetting(System):
         self.setting = setting
         self.cleanups = ExitStack()
         self.pids = []
-        # Shortens a peer's timeouts for elections, at its next start.
+        # Shortens the timeouts for elections, at its next start.
         self.tight = False
 
     @property

@@ -1,18 +1,25 @@
-//! Records when the clients' operations succeed.
+//! Records when the clients' operations succeed or fail.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
+
+use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Write,
     Grant,
     Event,
+    /// A call that the system's own client has given up.
+    Failure,
+    /// A write of the plain writer at the endpoint with this index.
+    PlainWrite(usize),
+    PlainFailure(usize),
 }
 
-/// The successful operations since the last `clear`. Clones share the record.
+/// The operations since the last `clear`. Clones share the record.
 #[derive(Clone)]
 pub struct Board(Arc<Mutex<Since>>);
 
@@ -37,24 +44,51 @@ impl Board {
     }
 
     /// For each kind of operation, the longest gap between two successes, in milliseconds.
-    pub fn longest_gaps(&self) -> serde_json::Value {
+    pub fn longest_gaps(&self) -> Value {
         let since = self.since();
-        let longest = |kind| {
-            let now = Instant::now();
-            let moments = since.done.iter().filter(|(of, _)| *of == kind).map(|(_, at)| *at);
-            let (mut before, mut longest) = (since.cleared, 0.0_f64);
-            for at in moments.chain([now]) {
-                longest = longest.max((at - before).as_secs_f64() * 1000.0);
-                before = at;
-            }
-            (longest * 10.0).round() / 10.0
-        };
-        serde_json::json!({
-            "write_ms": longest(Kind::Write), "grant_ms": longest(Kind::Grant), "event_ms": longest(Kind::Event),
+        json!({
+            "write_ms": since.longest_gap_ms(Kind::Write),
+            "grant_ms": since.longest_gap_ms(Kind::Grant),
+            "event_ms": since.longest_gap_ms(Kind::Event),
+        })
+    }
+
+    pub fn failures(&self) -> usize {
+        self.since().moments(Kind::Failure).count()
+    }
+
+    /// A plain writer's longest gap, the time since its last success, and its failed calls.
+    pub fn plain_writer(&self, endpoint: usize) -> Value {
+        let since = self.since();
+        let last = since.moments(Kind::PlainWrite(endpoint)).last().unwrap_or(since.cleared);
+        json!({
+            "gap_ms": since.longest_gap_ms(Kind::PlainWrite(endpoint)),
+            "idle_ms": ms(last.elapsed()),
+            "failed_calls": since.moments(Kind::PlainFailure(endpoint)).count(),
         })
     }
 
     fn since(&self) -> MutexGuard<'_, Since> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Since {
+    fn moments(&self, kind: Kind) -> impl Iterator<Item = Instant> {
+        self.done.iter().filter(move |(of, _)| *of == kind).map(|(_, at)| *at)
+    }
+
+    fn longest_gap_ms(&self, kind: Kind) -> f64 {
+        let mut before = self.cleared;
+        let mut longest = Duration::ZERO;
+        for at in self.moments(kind).chain([Instant::now()]) {
+            longest = longest.max(at - before);
+            before = at;
+        }
+        ms(longest)
+    }
+}
+
+fn ms(time: Duration) -> f64 {
+    (time.as_secs_f64() * 10_000.0).round() / 10.0
 }

@@ -1,4 +1,5 @@
-//! The clients for etcd. Each client knows all endpoints.
+//! The clients for etcd's API. Repeating clients know all endpoints, and soon give a call up. A
+//! plain writer calls one endpoint, and waits for each answer.
 
 use std::{future::Future, time::Duration};
 
@@ -8,7 +9,7 @@ use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
     board::{Board, Kind},
-    settings::{CALL_TIMEOUT, CLIENTS, KEYS, PAUSE, TTL},
+    settings::{CALL_TIMEOUT, CLIENTS, KEYS, PAUSE, PLAIN_TIMEOUT, TTL},
 };
 
 pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()>) -> Result<()> {
@@ -21,6 +22,9 @@ pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()
         clients.spawn(take(connect().await?, number, board.clone()));
     }
     clients.spawn(watch(connect().await?, board.clone()));
+    for (index, endpoint) in endpoints.iter().enumerate() {
+        clients.spawn(write_plainly(Client::connect([endpoint], None).await?, index, board.clone()));
+    }
     Ok(())
 }
 
@@ -34,6 +38,18 @@ async fn write(mut client: Client, number: usize, board: Board) {
     loop {
         if done(client.put(key.clone(), vec![0x5a; 256], None::<PutOptions>)).await.is_some() {
             board.note(Kind::Write);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn write_plainly(mut client: Client, endpoint: usize, board: Board) {
+    // The watcher doesn't see this key, so it measures the same writers on every system.
+    let key = format!("plain/{endpoint}");
+    loop {
+        match timeout(PLAIN_TIMEOUT, client.put(key.clone(), vec![0x5a; 256], None)).await {
+            Ok(Ok(_)) => board.note(Kind::PlainWrite(endpoint)),
+            _ => board.note(Kind::PlainFailure(endpoint)),
         }
         tokio::time::sleep(PAUSE).await;
     }

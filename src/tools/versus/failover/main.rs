@@ -1,12 +1,13 @@
 //! `ringfence-versus-failover` runs etcd or ZooKeeper clients that keep writing, locking and
-//! watching, while `scripts/failover` kills the leader. The `failover` example does the same for
-//! Ringfence.
+//! watching, while `scripts/failover` takes the leader away. etcd's clients also call Ringfence.
+//! The `failover` example does the same with Ringfence's own client.
 //!
 //! The program reads commands from standard input, one on each line, and exits when the input ends:
 //!
 //! - `clear` resets the measurements.
 //! - `tell` prints the longest gaps since the last `clear`, as a JSON object. It reports the gaps
-//!   between writes, between lock grants, and between watch events.
+//!   between writes, between lock grants, and between watch events. For etcd's clients, `plain`
+//!   describes the plain writer at each endpoint. For ZooKeeper's, it adds `failed_calls`.
 
 mod board;
 mod etcd;
@@ -45,7 +46,7 @@ async fn main() -> Result<()> {
     }
     let (over, ended) = oneshot::channel();
     std::thread::spawn(move || {
-        let result = run_commands(&board);
+        let result = run_commands(&arguments, &board);
         let _ = over.send(result);
     });
     let result = ended.await?;
@@ -54,17 +55,26 @@ async fn main() -> Result<()> {
 }
 
 /// Runs the commands from standard input until it ends.
-fn run_commands(board: &Board) -> Result<()> {
+fn run_commands(arguments: &Arguments, board: &Board) -> Result<()> {
     for line in std::io::stdin().lock().lines() {
         match line?.trim() {
             "clear" => board.clear(),
             "tell" => {
                 let mut output = std::io::stdout().lock();
-                writeln!(output, "{}", board.longest_gaps())?;
+                writeln!(output, "{}", report(arguments, board))?;
                 output.flush()?;
             }
             other => anyhow::bail!("{other:?} is neither clear nor tell"),
         }
     }
     Ok(())
+}
+
+fn report(arguments: &Arguments, board: &Board) -> serde_json::Value {
+    let mut report = board.longest_gaps();
+    match arguments.system {
+        System::Etcd => report["plain"] = (0..arguments.endpoints.len()).map(|one| board.plain_writer(one)).collect(),
+        System::Zookeeper => report["failed_calls"] = board.failures().into(),
+    }
+    report
 }

@@ -11,5 +11,7 @@ pub const TTL: Duration = Duration::from_secs(30);
 /// The timeout after which a call is retried. A call to a lost leader can wait for seconds,
 /// so with a timeout above etcd's shortest election, the benchmark would measure this timeout.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(50);
+/// The timeout of a plain writer, which outwaits etcd's own timeout of 7 s.
+pub const PLAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The prefix of the written and watched keys.
 pub const KEYS: &str = "failover/";

@@ -44,8 +44,9 @@ async fn make(client: &Client, path: &str) -> Result<(), Error> {
 
 async fn write(client: Client, key: String, board: Board) {
     loop {
-        if client.set_data(&key, &[0x5a; 256], None).await.is_ok() {
-            board.note(Kind::Write);
+        match client.set_data(&key, &[0x5a; 256], None).await {
+            Ok(_) => board.note(Kind::Write),
+            Err(_) => board.note(Kind::Failure),
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -57,6 +58,7 @@ async fn take(client: Client, queue: String, board: Board) {
         match once(&client, &queue, &board).await {
             Ok(()) => {}
             Err(_) => {
+                board.note(Kind::Failure);
                 for left in client.list_children(&queue).await.unwrap_or_default() {
                     let _ = client.delete(&format!("{queue}/{left}"), None).await;
                 }

@@ -13,6 +13,7 @@ pub enum How {
     Killed,
     Stopped,
     CutOff,
+    Frozen,
 }
 
 #[derive(Clone, Debug, Parser)]
@@ -22,6 +23,8 @@ pub struct Arguments {
     stop: bool,
     #[arg(long, group = "way")]
     partition: bool,
+    #[arg(long, group = "way")]
+    freeze: bool,
     #[arg(default_value_t = TIMES, value_parser = RangedU64ValueParser::<usize>::new().range(1..=TIMES_MAX))]
     pub times: usize,
     #[arg(long)]
@@ -45,9 +48,10 @@ pub struct Arguments {
 
 impl Arguments {
     pub fn how(&self) -> How {
-        match (self.stop, self.partition) {
-            (true, _) => How::Stopped,
-            (_, true) => How::CutOff,
+        match (self.stop, self.partition, self.freeze) {
+            (true, _, _) => How::Stopped,
+            (_, true, _) => How::CutOff,
+            (_, _, true) => How::Frozen,
             _ => How::Killed,
         }
     }
@@ -61,6 +65,8 @@ impl Arguments {
             (How::Stopped, true) => "asked to stop, tight",
             (How::CutOff, false) => "partition",
             (How::CutOff, true) => "partition, tight",
+            (How::Frozen, false) => "frozen",
+            (How::Frozen, true) => "frozen, tight",
         }
     }
 }

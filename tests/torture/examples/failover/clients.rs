@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -35,17 +35,19 @@ pub struct Pause {
     pub took: Duration,
 }
 
-/// The clients' successes since the last `clear`, and the flag that stops the clients. Clones share
-/// both.
+/// The clients' successes and failures since the last `clear`, and the flag that stops the clients.
+/// Clones share them.
 #[derive(Clone, Default)]
 pub struct Successes {
     done: Arc<Mutex<Vec<(Kind, Instant)>>>,
+    failures: Arc<AtomicUsize>,
     over: Arc<AtomicBool>,
 }
 
 impl Successes {
-    /// Forgets all successes, and returns how many there were of each kind.
+    /// Forgets all calls, and returns how many succeeded of each kind.
     pub fn clear(&self) -> [usize; 3] {
+        self.failures.store(0, Ordering::Relaxed);
         let done = std::mem::take(&mut *self.all());
         Kind::ALL.map(|(kind, _)| done.iter().filter(|(of, _)| *of == kind).count())
     }
@@ -62,6 +64,22 @@ impl Successes {
             before = at;
         }
         longest
+    }
+
+    /// Whether each kind of operation has succeeded after this moment.
+    pub fn has_each_kind_since(&self, moment: Instant) -> bool {
+        let done = self.all();
+        Kind::ALL.iter().all(|(kind, _)| done.iter().any(|(of, at)| of == kind && *at > moment))
+    }
+
+    pub fn failures(&self) -> usize {
+        self.failures.load(Ordering::Relaxed)
+    }
+
+    /// Counts a failed call, or returns the call's result.
+    fn checked<T, E>(&self, result: Result<T, E>) -> Option<T> {
+        self.failures.fetch_add(result.is_err().into(), Ordering::Relaxed);
+        result.ok()
     }
 
     fn note(&self, kind: Kind) {
@@ -105,7 +123,7 @@ impl Clients {
 async fn write(client: Client, number: usize, pause: Duration, successes: Successes) {
     let key = format!("{KEYS}{number}");
     while !successes.is_over() {
-        if client.kv().put(&key, [0x5a; 256]).await.is_ok() {
+        if successes.checked(client.kv().put(&key, [0x5a; 256]).await).is_some() {
             successes.note(Kind::Write);
         }
         tokio::time::sleep(pause).await;
@@ -118,15 +136,15 @@ async fn take(client: Client, number: usize, pause: Duration, successes: Success
     let mut session = None;
     while !successes.is_over() {
         let Some(open) = &session else {
-            session = client.open_session(options()).await.ok();
+            session = successes.checked(client.open_session(options()).await);
             continue;
         };
-        match client.lock(&name).session(open).acquire().await {
-            Ok(guard) => {
+        match successes.checked(client.lock(&name).session(open).acquire().await) {
+            Some(guard) => {
                 successes.note(Kind::Grant);
-                let _ = guard.release().await;
+                successes.checked(guard.release().await);
             }
-            Err(_) => session = None,
+            None => session = None,
         }
         tokio::time::sleep(pause).await;
     }

@@ -18,12 +18,13 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// Kills, stops or cuts off a node.
+    /// Kills, stops, freezes or cuts off a node.
     pub async fn strike(&self, id: u64) -> Result<()> {
         let node = self.cluster.node(id)?;
         match (self.how, &self.firewall) {
             (How::Killed, _) => node.kill().await?,
             (How::Stopped, _) => node.stop().await?,
+            (How::Frozen, _) => node.pause().await?,
             (How::CutOff, Some(firewall)) => firewall.set(&Wanted { cut: self.links(id), lost: Vec::new() }).await?,
             (How::CutOff, None) => bail!("nodes without networks of their own can't be cut off"),
         }
@@ -36,6 +37,10 @@ impl Loss {
     /// If the node doesn't come back, or if the firewall dropped no packet on one of the node's cut
     /// links.
     pub async fn mend(&self, id: u64) -> Result<()> {
+        if self.how == How::Frozen {
+            self.cluster.node(id)?.resume().await?;
+            return Ok(self.cluster.wait_ready().await?);
+        }
         let Some(firewall) = &self.firewall else {
             return Ok(self.cluster.start_node(id).await?);
         };

@@ -1,9 +1,9 @@
 //! Measures how long clients wait when the leader is lost. It runs three servers, and repeatedly
-//! kills, stops or cuts off the leader. See `scripts/failover`.
+//! kills, stops, freezes or cuts off the leader. See `scripts/failover`.
 //!
 //! Clients keep writing, locking and watching. The program prints the longest gaps between writes,
-//! between lock grants, and between watch events, for each failover and overall. This is a
-//! benchmark; it asserts nothing.
+//! between lock grants, and between watch events, and the number of failed calls, for each
+//! failover and overall. This is a benchmark; it asserts nothing.
 
 mod arguments;
 mod clients;
@@ -33,7 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     arguments::{Arguments, How},
-    clients::{Clients, Kind, Pause},
+    clients::{Clients, Kind, Pause, Successes},
     disk::Disk,
     loss::Loss,
 };
@@ -47,6 +47,8 @@ const REST: Duration = Duration::from_millis(5);
 const SETTLE_FOR: Duration = Duration::from_secs(2);
 /// How long each failover is observed.
 const OBSERVE_FOR: Duration = Duration::from_secs(8);
+/// A failover is observed at most this much longer, while the clients still pause.
+const OVERTIME_MAX: Duration = Duration::from_secs(30);
 /// The clients' host when the servers have their own networks. No fault cuts it off.
 const CLIENTS_HOST: Host = Host::Machine(Machine::Client(1));
 /// The exit code after Ctrl-C or TERM.
@@ -118,6 +120,7 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     let disk = Disk::watch(loss.cluster.directory())?;
     let observe_for = if arguments.brief { OBSERVE_FOR / 2 } else { OBSERVE_FOR };
     let mut all = [const { Vec::new() }; 3];
+    let mut failures = 0;
     for number in 1..=arguments.times {
         tokio::time::sleep(SETTLE_FOR).await;
         let leader = loss.cluster.leader().await?;
@@ -125,10 +128,13 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
         let begun = Instant::now();
         loss.strike(leader).await?;
         tokio::time::sleep_until((begun + observe_for).into()).await;
+        until_clients_work(successes).await;
         let took = Kind::ALL.map(|(kind, _)| successes.longest_without(kind, begun));
         all.iter_mut().zip(took).for_each(|(all, pause)| all.push(pause.took));
         let written = begun + took[0].after;
-        print(number, leader, took, disk.slow_within(written, written + took[0].took), arguments);
+        let failed = successes.failures();
+        failures += failed;
+        print(number, leader, took, disk.slow_within(written, written + took[0].took), failed, arguments);
         loss.mend(leader).await?;
     }
     clients.end().await;
@@ -136,9 +142,18 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
         for ((_, what), all) in Kind::ALL.into_iter().zip(all) {
             println!("longest without a {what}, ms: {}", spread(all));
         }
+        println!("failed calls: {failures}");
     }
     loss.cluster.stop().await?;
     Ok(())
+}
+
+/// Waits for the end of a pause that is under way, which would otherwise seem shorter than it is.
+async fn until_clients_work(successes: &Successes) {
+    let begun = Instant::now();
+    while !successes.has_each_kind_since(begun) && begun.elapsed() < OVERTIME_MAX {
+        tokio::time::sleep(10 * REST).await;
+    }
 }
 
 /// Shortens Raft's timeouts, so that followers start an election after 100 to 200 ms of silence.
@@ -148,16 +163,16 @@ fn tightened(builder: Builder) -> Builder {
 
 /// Prints the results of one failover. For the pause in writes, also prints when the pause began,
 /// and how much of it was spent in slow disk syncs.
-fn print(number: usize, leader: u64, pauses: [Pause; 3], disk: Duration, arguments: &Arguments) {
+fn print(number: usize, leader: u64, pauses: [Pause; 3], disk: Duration, failed: usize, arguments: &Arguments) {
     let ([write, grant, event], after, disk) = (pauses.map(|pause| ms(pause.took)), ms(pauses[0].after), ms(disk));
     if arguments.json {
         let settings = arguments.settings();
         println!(
-            "{{\"system\":\"ringfence\",\"settings\":\"{settings}\",\"time\":{number},\"leader\":{leader},\"write_ms\":{write:.1},\"grant_ms\":{grant:.1},\"event_ms\":{event:.1},\"write_after_ms\":{after:.1},\"write_disk_ms\":{disk:.1}}}"
+            "{{\"system\":\"ringfence\",\"settings\":\"{settings}\",\"time\":{number},\"leader\":{leader},\"write_ms\":{write:.1},\"grant_ms\":{grant:.1},\"event_ms\":{event:.1},\"write_after_ms\":{after:.1},\"write_disk_ms\":{disk:.1},\"failed_calls\":{failed}}}"
         );
     } else {
         println!(
-            "{number:>3}: node {leader} led; longest without a write {write:>7.1} ms (from {after:>6.1} ms on, {disk:>5.1} of them in syncs of the disk), without a lock granted {grant:>7.1} ms, without a change seen {event:>7.1} ms"
+            "{number:>3}: node {leader} led; longest without a write {write:>7.1} ms (from {after:>6.1} ms on, {disk:>5.1} of them in syncs of the disk), without a lock granted {grant:>7.1} ms, without a change seen {event:>7.1} ms; {failed} calls failed"
         );
     }
 }
