@@ -1,7 +1,4 @@
-"""Takes the leader away again and again, while callers at the other members retry nothing.
-
-Ringfence and etcd get the same writers, through etcd's JSON API, and their pauses are compared.
-"""
+"""Takes the leader away again and again, while callers at the other members retry nothing."""
 
 from __future__ import annotations
 
@@ -21,10 +18,8 @@ from callers import CALLERS, IMPATIENT
 from clusters import Cluster
 from sweep import Caller, until_answered
 from testbed import same, until
+from wire import TIMEOUT_S
 
-# A plain caller outwaits etcd's own timeout of 7 s.
-PLAIN_TIMEOUT_S = 10
-REPEATING_TIMEOUT_S = 0.05
 REST_S = 0.02
 
 
@@ -46,9 +41,9 @@ def encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def call(port: int, path: str, timeout_s: float, **request: str) -> Any:
+def call(port: int, path: str, **request: str) -> Any:
     """Returns None unless the call succeeds."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout_s)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
     try:
         connection.request("POST", f"/v3/kv/{path}", json.dumps(request))
         answer = connection.getresponse()
@@ -62,10 +57,9 @@ def call(port: int, path: str, timeout_s: float, **request: str) -> Any:
 class Writer(Thread):
     """Writes a new key with each call, so that a key's version counts that call's effects."""
 
-    def __init__(self, port: int, timeout_s: float, over: Event) -> None:
+    def __init__(self, port: int, over: Event) -> None:
         super().__init__(daemon=True)
         self.port = port
-        self.timeout_s = timeout_s
         self.over = over
         self.prefix = uuid.uuid4().hex
         self.acknowledged: dict[str, float] = {}
@@ -74,7 +68,7 @@ class Writer(Thread):
     def run(self) -> None:
         for number in itertools.count():
             key = encoded(f"{self.prefix}/{number}")
-            if call(self.port, "put", self.timeout_s, key=key):
+            if call(self.port, "put", key=key):
                 self.acknowledged[key] = time.monotonic()
             else:
                 self.failed += 1
@@ -90,19 +84,17 @@ class Writer(Thread):
 
     def expect_one_effect_each(self) -> None:
         span = {"key": encoded(f"{self.prefix}/"), "range_end": encoded(f"{self.prefix}0")}
-        found = until("a read", lambda: call(self.port, "range", PLAIN_TIMEOUT_S, **span))["kvs"]
+        found = until("a read", lambda: call(self.port, "range", **span))["kvs"]
         same("writes with two effects", [it for it in found if it["version"] != "1"], [])
         same("lost writes", self.acknowledged.keys() - {it["key"] for it in found}, set())
 
 
 class Seen(NamedTuple):
-    plain_pause_ms: float
-    # The time until one of the repeating writers gets through.
     pause_ms: float
     failures: list[str]
 
 
-def fail_over(cluster: Cluster, loss: str, all_protocols: bool) -> Seen:
+def fail_over(cluster: Cluster, loss: str) -> Seen:
     leader, over = cluster.leader(), Event()
     others = [member for member in cluster.servers.all if member != leader]
     with ExitStack() as cleanups:
@@ -110,15 +102,11 @@ def fail_over(cluster: Cluster, loss: str, all_protocols: bool) -> Seen:
         callers = [
             Caller(protocol, what, work, over)
             for protocol, ports in cluster.ports.items()
-            for member in others * all_protocols
+            for member in others
             for what, work in CALLERS[protocol](ports[member], uuid.uuid4().hex, cleanups).items()
             if what != IMPATIENT
         ]
-        plain = [Writer(cluster.servers.ports[it], PLAIN_TIMEOUT_S, over) for it in others]
-        # Beside all the other callers, a busy machine may answer nothing within their timeout.
-        ports = [] if all_protocols else [writer.port for writer in plain]
-        repeating = [Writer(port, REPEATING_TIMEOUT_S, over) for port in ports]
-        writers = plain + repeating
+        writers = [Writer(cluster.servers.ports[member], over) for member in others]
 
         def until_all_work() -> None:
             now = time.monotonic()
@@ -140,16 +128,15 @@ def fail_over(cluster: Cluster, loss: str, all_protocols: bool) -> Seen:
     for writer in writers:
         writer.join()
         writer.expect_one_effect_each()
-    failures += ["a plain write"] * sum(writer.failed for writer in plain)
-    pause_ms = min((writer.pause_ms() for writer in repeating), default=0)
-    return Seen(max(writer.pause_ms() for writer in plain), pause_ms, failures)
+    failures += ["a plain write"] * sum(writer.failed for writer in writers)
+    return Seen(max(writer.pause_ms() for writer in writers), failures)
 
 
-def measure(cluster: Cluster, times: int, all_protocols: bool) -> list[str]:
+def measure(cluster: Cluster, times: int) -> list[str]:
     """Loses the leader `times` in each way. Prints median pauses, and returns the failed calls."""
     seen: dict[str, list[Seen]] = {loss: [] for loss in LOSSES}
     for _, loss in itertools.product(range(times), LOSSES):
-        seen[loss].append(fail_over(cluster, loss, all_protocols))
+        seen[loss].append(fail_over(cluster, loss))
         for failure in seen[loss][-1].failures:
             print(f"{cluster.system}, {loss.lower()}: {failure}")
 
@@ -158,8 +145,6 @@ def measure(cluster: Cluster, times: int, all_protocols: bool) -> list[str]:
 
     print(f"| {cluster.system}, {times} times each |", " | ".join(LOSSES), "|")
     print("|---|---:|---:|---:|")
-    row("Plain writers' pause, ms", lambda rounds: median(it.plain_pause_ms for it in rounds))
-    if not all_protocols:
-        row("Repeating writers' pause, ms", lambda rounds: median(it.pause_ms for it in rounds))
+    row("Plain writers' pause, ms", lambda rounds: median(it.pause_ms for it in rounds))
     row("Failed calls", lambda rounds: sum(len(it.failures) for it in rounds))
     return [failure for rounds in seen.values() for it in rounds for failure in it.failures]

@@ -20,12 +20,6 @@ from clusters import HICCUPS, Cluster
 from sweep import is_excused, strike, sweep
 from testbed import Failed, output, same
 
-# Both systems then elect after 100 to 200 ms.
-TIGHT = {
-    "ringfence": "--heartbeat-ms=20 --election-timeout-ms-min=100 --election-timeout-ms-max=200",
-    "etcd": "--heartbeat-interval=20 --election-timeout=100",
-}
-
 
 @contextmanager
 def configured(system: str, count: int = 3) -> Iterator[Cluster]:
@@ -57,19 +51,16 @@ def sample() -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/compat/hiccups/run")
-    parser.add_argument("part", choices=["sweep", "leases", "elections", "pauses", "sample"])
+    parser.add_argument("part", choices=["sweep", "leases", "elections", "sample"])
     parser.add_argument("systems", nargs="*", default=["ringfence"])
     parser.add_argument("--seconds", default="0.1,0.3,0.5,0.6,1,2,3,6")
     parser.add_argument("--only", default="")
     parser.add_argument("--times", type=int, default=1)
     parser.add_argument("--beside")
-    parser.add_argument("--tight", action="store_true")
     options = parser.parse_args()
     hiccups = [name for name in HICCUPS if options.only.lower() in name.lower()]
     if not hiccups or not {*options.systems} <= {"ringfence", "etcd", "zookeeper"}:
         parser.error(f"the systems are ringfence, etcd and zookeeper; the hiccups {[*HICCUPS]}")
-    if options.part == "pauses" and "zookeeper" in options.systems:
-        parser.error("the writers of `pauses` use etcd's API, which ZooKeeper lacks")
     if output("ip", "link", "show", "up").strip():
         parser.error("this program changes the firewall, so it needs a new network namespace")
     output("ip", "link", "set", "lo", "up", "mtu", "1500")
@@ -83,15 +74,9 @@ def main() -> None:
         with configured("ringfence") as cluster:
             cluster.programs[0] = options.beside or cluster.programs[0]
             cluster.start()
-            failures = elections.measure(cluster, options.times, all_protocols=True)
+            failures = elections.measure(cluster, options.times)
             if failures and not options.beside:
                 raise Failed("a call at a member of the majority failed")
-    elif options.part == "pauses":
-        for system in options.systems:
-            with configured(system) as cluster:
-                cluster.servers.flags += TIGHT[system].split() * options.tight
-                cluster.start()
-                elections.measure(cluster, options.times, all_protocols=False)
     else:
         lengths = [float(seconds) for seconds in options.seconds.split(",")]
         for system in options.systems:
