@@ -1,10 +1,11 @@
 //! The leader freezes, so that it breaks no connection. Clients that know it must reach its
-//! successor about as soon as a plain caller at a follower does.
+//! successor about as soon as a plain caller at a follower does. A short pause must still fail
+//! none of their calls.
 
 use std::time::Duration;
 
-use futures::future::try_join4;
-use ringfence_client::{Client, Session};
+use futures::future::{try_join, try_join5};
+use ringfence_client::{Client, Error, Session};
 use tokio::time::{Instant, sleep};
 
 use super::steps::{ABOVE, DEADLINE, agreed, said};
@@ -15,6 +16,10 @@ use crate::{
 
 /// The time by which a client's call may trail the plain caller's.
 const BEHIND_MAX: Duration = Duration::from_millis(300);
+/// The further time in which a put without a session gives up, since it can't be repeated.
+const GIVES_UP_WITHIN: Duration = Duration::from_millis(1500);
+/// The longest pause that fails no call, by docs/guarantees.md.
+const HICCUP: Duration = Duration::from_secs(1);
 
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
@@ -22,7 +27,18 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let follower = *all.iter().find(|id| **id != leader).ok_or("there is no follower")?;
     world.on_client(1, calls(world.clone(), leader, follower)).await?;
     world.resume(leader);
-    world.on_client(ABOVE, agreed(all, leader)).await.map(drop)
+    let next = world.on_client(ABOVE, agreed(all, leader)).await?;
+    world.on_client(2, put_through_hiccup(world.clone(), next)).await
+}
+
+async fn put_through_hiccup(world: World, leader: u64) -> Result<(), String> {
+    let (client, _) = connected(leader).await?;
+    world.pause(leader);
+    let resumed = async {
+        sleep(HICCUP).await;
+        Ok(world.resume(leader))
+    };
+    try_join(async { client.kv().put("patient", "value").await.map_err(said) }, resumed).await.map(drop)
 }
 
 async fn calls(world: World, leader: u64, follower: u64) -> Result<(), String> {
@@ -30,6 +46,7 @@ async fn calls(world: World, leader: u64, follower: u64) -> Result<(), String> {
     let (locker, _) = connected(leader).await?;
     let (waiter, waiters_session) = connected(leader).await?;
     let (_, writers_session) = connected(leader).await?;
+    let (writer, _) = connected(leader).await?;
     sleep(Duration::from_secs(1)).await;
 
     world.pause(leader);
@@ -37,7 +54,16 @@ async fn calls(world: World, leader: u64, follower: u64) -> Result<(), String> {
     let lock = timed(async { locker.lock("own").acquire().await.map_err(said) });
     let wait = timed(async { waiter.lock("shared").session(&waiters_session).acquire().await.map_err(said) });
     let put = timed(async { writers_session.kv().put("key", "value").await.map_err(said) });
-    let (plain, lock, wait, put) = try_join4(plain, lock, wait, put).await?;
+    let doubt = timed(async {
+        match writer.kv().put("doubtful", "value").await {
+            Err(Error::Unknown { .. }) => Ok(()),
+            other => Err(format!("a put at the frozen leader ended with {other:?}")),
+        }
+    });
+    let (plain, lock, wait, put, doubt) = try_join5(plain, lock, wait, put, doubt).await?;
+    if doubt > plain + GIVES_UP_WITHIN {
+        return Err(format!("a put without a session gave up only after {doubt:?}"));
+    }
     for (call, time) in [("a lock", lock), ("a lock in a shared session", wait), ("a session's put", put)] {
         if time > plain + BEHIND_MAX {
             return Err(format!("{call} took {time:?}, and the plain caller's write and read took {plain:?}"));

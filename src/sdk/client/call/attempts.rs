@@ -147,16 +147,6 @@ impl Dispatcher {
         }
     }
 
-    /// Waits until an attempt should leave a deposed leader. A write that can't be repeated stays,
-    /// because only that member can still report its outcome. It finds the successor for the
-    /// client's other calls.
-    async fn abandoned_for_successor(&self, address: &Address, safety: Safety) {
-        self.deposed(address).await;
-        if safety == Safety::Once {
-            std::future::pending().await
-        }
-    }
-
     /// Checks that a member is alive before sending it a write that can't be retried. A hung member
     /// accepts the write but never answers, which would leave the outcome unknown. So a member that
     /// hasn't answered recently must first answer a read. If it doesn't, the client tries another

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_proto::v1::Consistency;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::dispatcher::Dispatcher;
+use super::{dispatcher::Dispatcher, plan::Safety};
 use crate::wire::Address;
 
 /// A call that has had no answer for this long checks the leader.
@@ -23,8 +23,26 @@ const ROUND_PAUSE: Duration = Duration::from_millis(100);
 const ROUND_TIME: Duration = Duration::from_millis(400);
 /// A call stops asking after this long. The timeouts and health checks then take over.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
+/// A write that can't be repeated waits this long for a sign of life from a deposed leader. With
+/// the election before it, that outlasts the pauses that must fail no call.
+const LAST_CHANCE: Duration = Duration::from_millis(1200);
 
 impl Dispatcher {
+    /// Waits until an attempt that has just begun should leave a deposed leader. Only that member
+    /// can report the outcome of a write that can't be repeated, so such a write stays if the
+    /// member answers anything. Cancel safe.
+    pub(super) async fn abandoned_for_successor(&self, address: &Address, safety: Safety) {
+        self.deposed(address).await;
+        if safety == Safety::Once && Box::pin(self.is_awake(address)).await {
+            pending().await
+        }
+    }
+
+    async fn is_awake(&self, address: &Address) -> bool {
+        // An upload would hold up the question.
+        self.member(address).has_uploads() || self.ask_members(address, Consistency::Stale, LAST_CHANCE).await.is_ok()
+    }
+
     /// Waits until a call that has just begun at this member finds that the member has lost the
     /// lead. That never happens at a follower, or at a leader that shows a majority. Later calls
     /// avoid the member. Cancel safe.
