@@ -10,6 +10,7 @@ use ringfence_listen::describe_caller;
 use ringfence_service::{
     Freshness, Service, ServiceError,
     authorization::{SessionIds, SessionTerm, SessionTermAnswer},
+    streams::{RenewalMessage, RenewalStream},
 };
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -81,7 +82,8 @@ impl lease_server::Lease for Frontend {
         let (service, patience) = self.stream_service(&request)?;
         let end = self.ends(&request);
         let renewals = request.into_inner().ready_chunks(GROUP_MAX);
-        let renewals = renewals.map(move |asked| patience.scope(renew(service.clone(), asked)));
+        let renewing = RenewalStream::new(service);
+        let renewals = renewals.map(move |asked| patience.scope(renew(renewing.arrived(asked.len()), asked)));
         Ok(Response::new(until(renewals.buffered(GROUPS_MAX).flat_map(stream::iter).boxed(), end)))
     }
 
@@ -148,14 +150,15 @@ fn seconds(ttl_ms: u64) -> i64 {
 
 /// Renews leases, and answers each request in order.
 async fn renew(
-    service: Service,
+    message: RenewalMessage,
     asked: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
 ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
+    let service = message.service();
     // Take the header before the renewal: a later revision may already include the deletion of the
     // lease's keys.
     let header = header(service.header(0));
     let ids: Vec<SessionId> = asked.iter().flatten().filter_map(|asked| known(asked.id)).collect();
-    let mut renewed = renew_all(&service, ids).await.into_iter();
+    let mut renewed = renew_all(service, ids).await.into_iter();
     let answer = |asked: Result<pb::LeaseKeepAliveRequest, Status>| {
         let id = asked?.id;
         let ttl_ms = known(id).and_then(|_| renewed.next()).transpose()?.flatten();

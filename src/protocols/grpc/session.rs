@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use ringfence_core::{Claim, limits::RENEWALS_MAX, query::Sessions};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 use ringfence_proto::v1::{self, session_server};
-use ringfence_service::{Patience, Service, ServiceError, Until};
+use ringfence_service::{Patience, Service, ServiceError, Until, streams::RenewalStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -71,7 +71,7 @@ impl session_server::Session for Frontend {
     }
 
     async fn renew_once(&self, request: Request<v1::SessionRenewRequest>) -> Reply<v1::SessionRenewResponse> {
-        renew(&self.service, request.into_inner()).await.map(Response::new)
+        renew(&self.service.renewing_promptly(), request.into_inner()).await.map(Response::new)
     }
 
     async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
@@ -134,6 +134,7 @@ async fn renewals(
     mut asked: Streaming<v1::SessionRenewRequest>,
     sender: &mpsc::Sender<Renewal>,
 ) -> Option<Status> {
+    let stream = RenewalStream::new(service.clone());
     let mut waiting = FuturesUnordered::new();
     let mut open = true;
     while open || !waiting.is_empty() {
@@ -145,7 +146,10 @@ async fn renewals(
                 None => {}
             },
             message = asked.next(), if open && waiting.len() < RENEWALS_WAITING_MAX => match message {
-                Some(Ok(message)) => waiting.push(renew(service, message)),
+                Some(Ok(request)) => {
+                    let message = stream.arrived(request.session_ids.len());
+                    waiting.push(async move { renew(message.service(), request).await });
+                }
                 // If the connection is gone, this status is simply dropped.
                 Some(Err(status)) => return Some(requests_ended(status, MESSAGE_BYTES_MAX)),
                 None => open = false,

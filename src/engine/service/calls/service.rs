@@ -27,7 +27,7 @@ use crate::{
     },
     errors::{Result, ServiceError},
     member::{Header, Leaving, Member},
-    proposer::{Patience, Renewed},
+    proposer::{Patience, Renewed, Urgency},
     telemetry::trace::{self, Trace, TraceSpan},
     watch::{Begin, Filter, Mailbox, Outbox, Watching},
 };
@@ -54,6 +54,8 @@ pub struct Service {
     principal: Principal,
     /// Requests count against the caller's rate.
     counts: bool,
+    /// How long the caller's renewals may wait for others.
+    urgency: Urgency,
     /// The caller's program and address, if the request may need them.
     client: Option<Arc<str>>,
 }
@@ -118,7 +120,8 @@ impl Service {
                 if rules.enforced {
                     self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
                 }
-                let renewed = member.proposer.renew(ids.clone(), rules.rules).await?.map_err(ServiceError::from);
+                let renewed = member.proposer.renew_with(ids.clone(), rules.rules, self.urgency).await?;
+                let renewed = renewed.map_err(ServiceError::from);
                 if !self.should_retry(&renewed, &mut attempts).await? {
                     return renewed;
                 }
@@ -327,7 +330,14 @@ impl Service {
     }
 
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
-        Self { shared: self.shared.clone(), principal, counts: true, client: None }
+        Self { shared: self.shared.clone(), principal, counts: true, urgency: Urgency::Window, client: None }
+    }
+
+    /// Returns a service whose renewals don't wait for the renewal window. It is for a caller that
+    /// waits for each answer, because that caller may have further leases to renew.
+    #[must_use]
+    pub fn renewing_promptly(&self) -> Self {
+        Self { urgency: Urgency::Prompt, ..self.clone() }
     }
 
     /// Returns a service whose requests don't count against the caller's rate. It is for a protocol
@@ -416,7 +426,13 @@ impl Callers {
     pub fn new(member: Member, quotas: Bounds, trail: Option<Trail>, identities: Identities) -> Self {
         quotas.follow(&member);
         let shared = Shared { member, quotas, audit: Audit(trail), identities };
-        Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true, client: None })
+        Self(Service {
+            shared: Arc::new(shared),
+            principal: Principal::default(),
+            counts: true,
+            urgency: Urgency::Window,
+            client: None,
+        })
     }
 
     /// The service for callers without credentials.

@@ -24,7 +24,7 @@ use crate::{
     },
     errors::{Result, ServiceError},
     member::Header,
-    proposer::{Interest, Patience, Renewed},
+    proposer::{Interest, Patience, Renewed, WINDOW_MS_MAX},
     reader::in_turn,
 };
 
@@ -171,11 +171,14 @@ impl Service {
     /// Renews a holder's session. News can't be reported without the renewal, on which `valid_ms`
     /// rests. So the renewal waits for its window only while there is none.
     async fn renew_holder(&self, call: &HoldCall, token: Token) -> Result<Renewed> {
+        if !call.outwaits_the_window() {
+            return self.renewing_promptly().renew(vec![call.session.id]).await;
+        }
         let mut renewal = self.renew(vec![call.session.id]);
         tokio::select! {
             biased;
             renewed = &mut renewal => return renewed,
-            () = self.news(call, token), if call.was_owner.is_some() => {}
+            () = self.news(call, token) => {}
         }
         // The renewal may not be queued yet, as when its check of the roles has to catch up.
         poll_fn(|context| {
@@ -232,6 +235,11 @@ impl Service {
 }
 
 impl HoldCall {
+    /// Whether the call waits for news for longer than the renewal window can delay its answer.
+    fn outwaits_the_window(&self) -> bool {
+        self.was_owner.is_some() && self.wait.is_none_or(|wait| wait >= Duration::from_millis(WINDOW_MS_MAX))
+    }
+
     /// Checks that the session is no other holder's, and returns whether it exists.
     fn check_session(&self, state: &State) -> Result<bool> {
         let Some(session) = state.session_ref(self.session.id) else { return Ok(false) };
@@ -286,20 +294,37 @@ mod tests {
     use super::*;
     use crate::fake::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn only_a_grant_ends_the_window_of_a_waiters_renewal() {
-        let (cluster, service) = service_at(ringfence_core::levels::LEVEL_NEWEST);
-        cluster.apply((1..=1000).map(|id| open(id, 60_000)));
-        cluster.apply([Command::Claim(Claim::new("lock", SessionId(1)))]);
-        let first = HoldCall {
-            session: OpenSession::new(SessionId(2000), 60_000, "waiter"),
+    fn first_call() -> HoldCall {
+        HoldCall {
+            session: OpenSession::new(SessionId(2000), 60_000, "holder"),
             name: "lock".into(),
             mode: Mode::Exclusive,
             value: Bytes::new(),
             token: None,
             was_owner: None,
             wait: None,
-        };
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_that_does_not_wait_for_news_is_renewed_promptly() {
+        let (cluster, service) = service_at(ringfence_core::levels::LEVEL_NEWEST);
+        cluster.apply((1..=1000).map(|id| open(id, 60_000)));
+        let (token, _) = service.hold(first_call()).await.unwrap();
+        service.renew(vec![SessionId(1)]).await.unwrap();
+        for (was_owner, wait) in [(None, None), (Some(true), Some(Duration::from_millis(1)))] {
+            let asked = Instant::now();
+            service.hold(HoldCall { token: Some(token), was_owner, wait, ..first_call() }).await.unwrap();
+            assert_eq!(asked.elapsed(), crate::proposer::PROMPT_GAP);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_grant_ends_the_window_of_a_waiters_renewal() {
+        let (cluster, service) = service_at(ringfence_core::levels::LEVEL_NEWEST);
+        cluster.apply((1..=1000).map(|id| open(id, 60_000)));
+        cluster.apply([Command::Claim(Claim::new("lock", SessionId(1)))]);
+        let first = first_call();
         let (token, _) = service.hold(first.clone()).await.unwrap();
         service.renew(vec![SessionId(1)]).await.unwrap();
         let entries = cluster.fake.batches().len();

@@ -48,7 +48,11 @@ use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-pub(crate) use self::{acknowledged::Acknowledged, pauses::Pauses};
+pub(crate) use self::{
+    acknowledged::Acknowledged,
+    pauses::Pauses,
+    renewals::{PROMPT_GAP, Urgency, WINDOW_MS_MAX},
+};
 pub use self::{
     clock::wall_ms, consensus_slot::ConsensusSlot, errors::WriteError, group::Replies, interest::Interest,
     renewals::Renewed,
@@ -182,14 +186,24 @@ impl Proposer {
     /// See [`WriteError`]. After [`WriteError::Unknown`] the sessions may or may not have been
     /// renewed, so retry.
     pub async fn renew(&self, ids: Vec<SessionId>, rules: u64) -> Result<Result<Renewed, Refusal>, WriteError> {
+        self.renew_with(ids, rules, Urgency::Window).await
+    }
+
+    /// Renews like [`Proposer::renew`], and waits for other renewals as long as `urgency` allows.
+    pub(crate) async fn renew_with(
+        &self,
+        ids: Vec<SessionId>,
+        rules: u64,
+        urgency: Urgency,
+    ) -> Result<Result<Renewed, Refusal>, WriteError> {
         if self.inner.stopping.is_stopping() {
             return Err(WriteError::Stopping);
         }
-        self.renewals.renew(&self.inner, ids, rules).await
+        self.renewals.renew(&self.inner, ids, rules, urgency).await
     }
 
     /// Sends the queued renewals now, instead of at the end of their window.
     pub(crate) fn hurry_renewals(&self) {
-        self.renewals.hurry();
+        self.renewals.hurry(Urgency::Now);
     }
 }

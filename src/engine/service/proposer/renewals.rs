@@ -4,6 +4,9 @@
 //! With few sessions, a renewal therefore waits for at most two commits: the batch in flight, and
 //! its own. With many sessions, renewals are collected for longer, in a *window* of up to a tenth
 //! of the smallest TTL. Ten thousand clients then cause at most two log entries a second.
+//!
+//! A caller that waits for its one answer may have further leases to renew, so its renewal is
+//! *prompt*: it ends the window, as soon as [`PROMPT_GAP`] has passed since the previous batch.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -15,7 +18,7 @@ use ringfence_core::{
 use ringfence_replica::tunable;
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{PATIENCE, Patience, WriteError, dispatch::submit, group::Origin, inner::Inner};
@@ -24,7 +27,10 @@ use super::{PATIENCE, Patience, WriteError, dispatch::submit, group::Origin, inn
 const WINDOW_MS_MIN: u64 = 20;
 /// The maximum batching window. At this length renewals cause so few entries that a longer window
 /// gains nothing.
-const WINDOW_MS_MAX: u64 = 500;
+pub(crate) const WINDOW_MS_MAX: u64 = 500;
+/// The time from a batch to the next one that a prompt renewal sends. So prompt renewals add at
+/// most fifty entries a second on each member.
+pub(crate) const PROMPT_GAP: Duration = Duration::from_millis(WINDOW_MS_MIN);
 /// With this many sessions, renewals are gathered for the whole window. With fewer sessions the
 /// wait is proportionally shorter, because they cause few entries anyway.
 const SESSIONS_MANY: u64 = 1000;
@@ -43,6 +49,18 @@ pub type Renewed = Vec<Option<u64>>;
 
 type Outcome = Result<Result<Renewed, Refusal>, WriteError>;
 
+/// How long a renewal may wait for others to join its batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// Until the window ends.
+    #[default]
+    Window,
+    /// Until [`PROMPT_GAP`] after the previous batch.
+    Prompt,
+    /// Not at all.
+    Now,
+}
+
 struct Renewal {
     ids: Vec<SessionId>,
     /// The revision of the access rules that allowed the renewal.
@@ -54,8 +72,8 @@ struct Renewal {
 struct Waiting {
     pending: Vec<Renewal>,
     ids: usize,
-    /// Set by [`Renewals::hurry`].
-    is_urgent: bool,
+    /// The highest urgency among the pending renewals.
+    urgency: Urgency,
 }
 
 /// The renewals that wait for the next batch.
@@ -69,14 +87,14 @@ pub(super) struct Renewals {
 impl Renewals {
     /// Renews sessions; see [`super::Proposer::renew`]. A batch has callers of any patience, so it
     /// fails as soon as the member is cut off, and the patient callers join a later one.
-    pub(super) async fn renew(&self, inner: &Inner, ids: Vec<SessionId>, rules: u64) -> Outcome {
+    pub(super) async fn renew(&self, inner: &Inner, ids: Vec<SessionId>, rules: u64, urgency: Urgency) -> Outcome {
         let began = Instant::now();
-        let mut outcome = self.join_batch(ids.clone(), rules, false).await;
+        let mut outcome = self.join_batch(ids.clone(), rules, urgency).await;
         while matches!(outcome, Err(WriteError::NoLeader | WriteError::Unknown)) && began.elapsed() < PATIENCE {
             if inner.stopping.run(inner.consensus.sit_out(patience(inner, &ids))).await != Some(true) {
                 break;
             }
-            let again = self.join_batch(ids.clone(), rules, true).await;
+            let again = self.join_batch(ids.clone(), rules, Urgency::Now).await;
             if again.is_ok() || outcome != Err(WriteError::Unknown) {
                 outcome = again;
             }
@@ -84,7 +102,7 @@ impl Renewals {
         outcome
     }
 
-    async fn join_batch(&self, ids: Vec<SessionId>, rules: u64, is_urgent: bool) -> Outcome {
+    async fn join_batch(&self, ids: Vec<SessionId>, rules: u64, urgency: Urgency) -> Outcome {
         let (answer, receiver) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
@@ -95,22 +113,32 @@ impl Renewals {
             waiting.pending.push(Renewal { ids, rules, answer });
         }
         self.arrived.notify_one();
-        if is_urgent {
-            self.hurry();
-        }
+        self.hurry(urgency);
         receiver.await.unwrap_or(Err(WriteError::Stopping))
     }
 
-    /// Ends the window of the queued renewals.
-    pub(super) fn hurry(&self) {
+    /// Raises the urgency of the queued renewals.
+    pub(super) fn hurry(&self, urgency: Urgency) {
         let mut waiting = self.waiting.lock();
-        waiting.is_urgent = !waiting.pending.is_empty();
-        self.hurried.notify_one();
+        if !waiting.pending.is_empty() && waiting.urgency < urgency {
+            waiting.urgency = urgency;
+            self.hurried.notify_one();
+        }
     }
 
-    async fn urgent(&self) {
-        while !self.waiting.lock().is_urgent {
-            self.hurried.notified().await;
+    /// Waits until a queued renewal ends the window. `left` is when the previous batch was sent.
+    async fn urgent(&self, left: Option<Instant>) {
+        loop {
+            let urgency = self.waiting.lock().urgency;
+            match (urgency, left.filter(|left| left.elapsed() < PROMPT_GAP)) {
+                (Urgency::Now, _) | (Urgency::Prompt, None) => return,
+                (Urgency::Prompt, Some(left)) => tokio::select! {
+                    biased;
+                    () = sleep_until(left + PROMPT_GAP) => return,
+                    () = self.hurried.notified() => {}
+                },
+                (Urgency::Window, _) => self.hurried.notified().await,
+            }
         }
     }
 }
@@ -145,7 +173,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
-            () = renewals.urgent() => {}
+            () = renewals.urgent(left) => {}
             // If the batch in flight is slow, wait for it no longer than the batching window.
             _ = timeout(most, others) => {}
         }

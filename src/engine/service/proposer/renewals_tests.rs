@@ -10,6 +10,7 @@ use ringfence_core::{Command, Entry, Outcome, SessionId, State};
 use ringfence_replica::Observer;
 use tokio::time::{Instant, sleep};
 
+use super::{PROMPT_GAP, Urgency};
 use crate::fake::*;
 
 /// Returns a leader with this many sessions, which accepts `permits` proposals.
@@ -71,6 +72,31 @@ async fn ten_thousand_sessions_make_two_entries_a_second() {
     assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
     let entries = renewed(&cluster).len();
     assert!(entries <= 21, "{entries} entries in ten seconds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_renews_its_leases_in_turn_loses_none_beside_many_sessions() {
+    let cluster = with_sessions(3000, PLENTY);
+    cluster.apply((5001..=5030).map(|id| open(id, 10_000)));
+    let began = Instant::now();
+    for id in 5001..=5030 {
+        let renewed = cluster.proposer.renew_with(vec![SessionId(id)], 0, Urgency::Prompt).await;
+        assert_eq!(renewed, Ok(Ok(vec![Some(10_000)])), "session {id}");
+    }
+    assert_eq!(began.elapsed(), PROMPT_GAP * 29);
+}
+
+#[tokio::test(start_paused = true)]
+async fn prompt_renewals_make_fifty_entries_a_second() {
+    let cluster = with_sessions(2000, PLENTY);
+    let mut asked = Vec::new();
+    for id in 1..=2000 {
+        let proposer = cluster.proposer.clone();
+        asked.push(tokio::spawn(async move { proposer.renew_with(vec![SessionId(id)], 0, Urgency::Prompt).await }));
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
+    assert_eq!(renewed(&cluster).len(), 1 + 100, "the first entry, and those of two seconds");
 }
 
 #[tokio::test(start_paused = true)]

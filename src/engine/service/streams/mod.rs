@@ -1,10 +1,11 @@
-//! Long-lived calls. Each type here streams changes of keys, claims or leaders, on behalf of one
-//! caller.
+//! Long-lived calls. Each type here streams renewals, or changes of keys, claims or leaders, on
+//! behalf of one caller.
 
 mod held_claim;
 mod leaders;
 mod multiplex;
 mod pages;
+mod renewals;
 mod starved;
 mod watch;
 
@@ -13,5 +14,6 @@ pub use self::{
     leaders::LeaderStream,
     multiplex::{Open, Turns, Update, prepared},
     pages::{ListEnd, Pages, Part},
+    renewals::{RenewalMessage, RenewalStream},
     watch::WatchStream,
 };

@@ -95,7 +95,7 @@ async fn show(ask: Ask) -> Answer {
 
 async fn renew(ask: Ask) -> Answer {
     let session = named(&ask)?;
-    let renewed = ask.service.renew(vec![session]).await.map_err(Problem::of_subject)?;
+    let renewed = ask.service.renewing_promptly().renew(vec![session]).await.map_err(Problem::of_subject)?;
     match renewed.into_iter().next().flatten() {
         Some(ttl_ms) => done(&Alive::new(session, ttl_ms)),
         None => Err(Problem::of_subject(ringfence_core::Refusal::SessionUnknown(session).into())),
