@@ -12,12 +12,13 @@
 //!   lowered, there may be more owners than permits until enough owners have left.
 //! - A queue is never empty, so it always has an owner.
 //! - An owner stays an owner until it leaves, because new claims always join at the back.
+//! - The index of contended names lists exactly the queues that have waiters.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use super::calls::Call;
 use crate::command::{Mode, SessionId, Token};
@@ -28,6 +29,10 @@ pub(crate) struct Queues {
     by_name: OrdMap<Bytes, Arc<Queue>>,
     /// The explicitly set permits, by name. A name stays here even when it has no claims.
     permits: OrdMap<Bytes, u32>,
+    /// The names whose queues have waiters, so that a search for waiters visits no other queue.
+    contended: OrdSet<Bytes>,
+    /// The number of claims in all queues.
+    claims: usize,
 }
 
 /// The claims of one name.
@@ -41,6 +46,8 @@ pub(crate) struct Queue {
     /// Whether keys that aren't this queue's claims may exist under `<name>/`; see
     /// [`Self::is_mixed`].
     mixed: bool,
+    /// Whether [`Queues::contended`] has the queue's name.
+    is_listed: bool,
     /// If the queue has semaphore claims: the number of permits, and the number of those claims.
     semaphores: Option<(u32, u64)>,
     /// The explicitly set permits, which override the number in the claims.
@@ -96,6 +103,17 @@ impl Queues {
         names.map(|(name, queue)| (name, &**queue))
     }
 
+    /// Returns the queues that have waiters, from `start` on, in name order.
+    pub fn contended_from(&self, start: &[u8]) -> impl Iterator<Item = (&Bytes, &Queue)> + use<'_> {
+        let names = self.contended.range::<_, [u8]>((Bound::Included(start), Bound::Unbounded));
+        names.filter_map(|name| Some((name, self.get(name)?)))
+    }
+
+    /// The number of claims in all queues.
+    pub fn claims(&self) -> usize {
+        self.claims
+    }
+
     /// Puts a claim at the end of a queue. The caller must then call [`Self::settle`].
     pub fn join(&mut self, name: &Bytes, token: Token, queued: QueuedClaim) {
         let set_permits = self.permits.get(name).copied();
@@ -104,6 +122,7 @@ impl Queues {
         debug_assert!(queue.claims.get_max().is_none_or(|(last, _)| *last < token), "tokens only grow");
         queue.count(queued.mode, 1);
         queue.claims.insert(token, Arc::new(queued));
+        self.claims += 1;
     }
 
     /// Records that a key was created: marks a queue as mixed (see `Queue::is_mixed`) if the key
@@ -131,9 +150,10 @@ impl Queues {
     /// Removes a claim. Returns the claim, and whether it was an owner. The caller must then call
     /// [`Self::settle`].
     pub fn leave(&mut self, name: &[u8], token: Token) -> Option<(Arc<QueuedClaim>, bool)> {
-        let queue = self.get_mut(name)?;
+        let queue = Arc::make_mut(self.by_name.get_mut(name)?);
         let owner = queue.is_owner(token);
         let queued = queue.claims.remove(&token)?;
+        self.claims -= 1;
         queue.count(queued.mode, -1);
         #[cfg(madsim)]
         ringfence_probes::plant!(ReaderOvertakesWriter if token > queue.frontier => return Some((queued, owner)));
@@ -150,9 +170,10 @@ impl Queues {
     /// queue if it is empty.
     pub fn settle(&mut self, name: &[u8], wall_ms: u64) -> Vec<Token> {
         let mut granted = Vec::new();
-        let Some(queue) = self.get_mut(name) else {
+        let Some((name_kept, queue)) = self.by_name.get_key_value_mut(name) else {
             return granted;
         };
+        let queue = Arc::make_mut(queue);
         while let Some((token, queued)) = queue.next() {
             if !queue.admits(queued.mode) {
                 break;
@@ -166,6 +187,7 @@ impl Queues {
         }
         #[cfg(madsim)]
         ringfence_probes::plant!(ReaderOvertakesWriter => granted.extend(queue.overtakers()));
+        queue.update_listing(name_kept, &mut self.contended);
         if queue.claims.is_empty() {
             self.by_name.remove(name);
         }
@@ -230,11 +252,14 @@ impl Queues {
         if !self.settle(name, granted_wall_ms).is_empty() {
             return Ok(());
         }
-        if let Some(queue) = self.get_mut(name).filter(|queue| queue.owners < owners_min && queue.waiting() == 1)
+        if let Some(queue) = self.by_name.get_mut(name).map(Arc::make_mut)
+            && queue.owners < owners_min
+            && queue.waiting() == 1
             && is_semaphore
             && queue.is_semaphore()
         {
             (queue.owners, queue.frontier) = (queue.owners + 1, token);
+            queue.update_listing(name, &mut self.contended);
             return Ok(());
         }
         if granted_wall_ms == 0 {
@@ -248,8 +273,14 @@ impl Queues {
     /// # Errors
     /// A description of the broken invariant.
     pub fn verify(&self) -> Result<(), String> {
+        let (mut claims, mut contended) = (0, Vec::new());
         for (name, queue) in &self.by_name {
             queue.verify().map_err(|broken| format!("queue {}: {broken}", String::from_utf8_lossy(name)))?;
+            claims += queue.claims.len();
+            contended.extend((queue.waiting() > 0).then_some(name));
+        }
+        if claims != self.claims || !self.contended.iter().eq(contended) {
+            return Err("the count of claims or the contended names don't match the queues".to_owned());
         }
         Ok(())
     }
@@ -378,6 +409,16 @@ impl Queue {
             return Err(format!("owners are {:?} and should be {:?}", figures(self), figures(&expected)));
         }
         Ok(())
+    }
+
+    /// Adds the queue's name to `contended` if the queue has waiters, and otherwise removes it.
+    fn update_listing(&mut self, name: &Bytes, contended: &mut OrdSet<Bytes>) {
+        match (self.is_listed, self.waiting() > 0) {
+            (false, true) => drop(contended.insert(name.clone())),
+            (true, false) => drop(contended.remove(name)),
+            _ => return,
+        }
+        self.is_listed = !self.is_listed;
     }
 
     /// Adjusts the count of semaphore claims.

@@ -62,6 +62,18 @@ impl State {
         queues.take_while(move |(name, _)| names.contains(name)).map(|(name, queue)| QueueRef { name, queue })
     }
 
+    /// Iterates like [`State::queues_in`], but visits only the queues that have waiters.
+    pub fn contended_queues_in(&self, names: &Span) -> impl Iterator<Item = QueueRef<'_>> + use<'_> {
+        let names = Interval::from(names);
+        let queues = self.queues.contended_from(&names.start);
+        queues.take_while(move |(name, _)| names.contains(name)).map(|(name, queue)| QueueRef { name, queue })
+    }
+
+    /// The number of claims in all queues.
+    pub fn claim_count(&self) -> usize {
+        self.queues.claims()
+    }
+
     /// Finds the claim that has this key.
     pub fn claim_ref(&self, key: &[u8]) -> Option<ClaimRef<'_>> {
         let (name, _) = split_claim_key(key)?;

@@ -142,6 +142,11 @@ impl Visible {
         self.may.see.spans().flat_map(|names| self.state.queues_in(&names))
     }
 
+    /// Visits the locks and elections that have waiters, in the order of their names.
+    pub fn contended_locks(&self) -> impl Iterator<Item = QueueRef<'_>> {
+        self.may.see.spans().flat_map(|names| self.state.contended_queues_in(&names))
+    }
+
     /// Reads up to `limit` owners and up to `limit` waiters of a lock.
     ///
     /// # Errors
@@ -180,8 +185,7 @@ impl Visible {
     /// Counts the keys that aren't claims.
     pub fn count_keys(&self) -> usize {
         if self.may.read.is_everything() {
-            let claims: usize = self.locks().map(|queue| queue.owning() + queue.waiting()).sum();
-            return (self.stats.keys as usize).saturating_sub(claims);
+            return (self.stats.keys as usize).saturating_sub(self.state.claim_count());
         }
         self.keys(&everything()).filter(|version| !version.claim).count()
     }
@@ -190,6 +194,11 @@ impl Visible {
     /// may read all of that session's keys.
     pub fn sessions(&self) -> impl Iterator<Item = SessionRef<'_>> {
         self.state.session_refs().filter(|session| self.shows(*session))
+    }
+
+    /// Counts the sessions that [`Visible::sessions`] visits.
+    pub fn count_sessions(&self) -> usize {
+        if self.may.read.is_everything() { self.stats.sessions as usize } else { self.sessions().count() }
     }
 
     /// Finds a session by its id, if [`Visible::sessions`] includes it.

@@ -17,10 +17,10 @@ use crate::{
 pub struct LongestWaits(Vec<(QueueSummary, ClaimView)>);
 
 impl LongestWaits {
-    /// Searches all queues in the locally applied state. Call it on a blocking thread.
+    /// Searches the queues of the locally applied state. Call it on a blocking thread.
     pub fn find(service: &Service, limit: usize) -> Self {
         let (_, state) = service.member().replica.state();
-        let queued = state.queues_in(&everything()).filter(|queue| queue.waiting() > 0);
+        let queued = state.contended_queues_in(&everything());
         let mut names: Vec<_> = queued
             .filter_map(|queue| Some((queue.claims().nth(queue.owning())?.claimed_wall_ms, queue.name)))
             .collect();

@@ -81,13 +81,14 @@ impl Summaries {
 }
 
 fn summarize(visible: &Visible) -> Summary {
-    let mut counts = Counts { sessions: visible.sessions().count(), keys: visible.count_keys(), ..Counts::default() };
-    let mut queued = Vec::new();
+    let mut counts = Counts { sessions: visible.count_sessions(), keys: visible.count_keys(), ..Counts::default() };
     for queue in visible.locks() {
         counts.locks += 1;
-        if visible.is_election(queue.name) {
-            counts.elections += 1;
-        } else if let Some(since_ms) = waiting_since_wall_ms(queue) {
+        counts.elections += usize::from(visible.is_election(queue.name));
+    }
+    let mut queued = Vec::new();
+    for queue in visible.contended_locks().filter(|queue| !visible.is_election(queue.name)) {
+        if let Some(since_ms) = waiting_since_wall_ms(queue) {
             counts.waiting += queue.waiting();
             queued.push((since_ms, queue));
         }

@@ -81,7 +81,8 @@ impl Observer for Claims {
 impl Tracker {
     fn of(state: &State) -> Self {
         let revision = state.read(&Stats).unwrap_or_default().revision;
-        let waiters = state.queues_in(&Span::From(Bytes::new())).flat_map(|queue| queue.claims().skip(queue.owning()));
+        let waiters =
+            state.contended_queues_in(&Span::From(Bytes::new())).flat_map(|queue| queue.claims().skip(queue.owning()));
         let waiting = waiters.map(|claim| (claim.token, claim.key.clone())).collect();
         let with_user = state.session_refs().filter(|session| !session.principal().is_empty());
         let principals = with_user.map(|session| (session.id, session.principal().to_owned())).collect();

@@ -32,8 +32,8 @@ impl Waiters {
         let rules = access.roles.iter().flat_map(|role| &role.rules).map(|rule| rule.span.edges());
         let edges: BTreeSet<Bytes> = rules.flat_map(|(start, end)| end.into_iter().chain([start])).collect();
         let mut sections: Vec<(Interval, u64)> = Vec::new();
-        let queues = state.queues_in(&Span::From(Bytes::new()));
-        for queue in queues.filter(|queue| queue.waiting() > 0 && !elections.contains(queue.name)) {
+        let queues = state.contended_queues_in(&Span::From(Bytes::new()));
+        for queue in queues.filter(|queue| !elections.contains(queue.name)) {
             let waiting = queue.waiting() as u64;
             match sections.last_mut() {
                 Some(((_, end), count)) if end.as_ref().is_none_or(|end| queue.name < end) => *count += waiting,
