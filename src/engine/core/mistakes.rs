@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use imbl::OrdSet;
 use ringfence_probes::plant;
 
 use crate::claims::queues::Queue;
@@ -26,9 +25,9 @@ thread_local! {
 
 /// For `HashMapOrder`.
 #[allow(clippy::disallowed_types, reason = "that is the mistake")]
-pub(crate) fn in_some_order(keys: OrdSet<Bytes>) -> Vec<Bytes> {
-    plant!(HashMapOrder => return keys.into_iter().collect::<std::collections::HashSet<_>>().into_iter().collect());
-    keys.into_iter().collect()
+pub(crate) fn in_some_order<T: Eq + std::hash::Hash>(keys: impl Iterator<Item = T>) -> Vec<T> {
+    plant!(HashMapOrder => return keys.collect::<std::collections::HashSet<_>>().into_iter().collect());
+    keys.collect()
 }
 
 /// For `PredecessorMissed`.
@@ -79,8 +78,8 @@ impl Queue {
 impl Step<'_> {
     /// For `ExpiredSessionRenewed`, before sessions expire.
     pub(crate) fn overlook_due_sessions(&self) {
-        let due = self.state.sessions.iter().filter(|(_, session)| session.deadline_ms == self.state.clock_ms);
-        OVERLOOKED.set(due.skip(1).map(|(id, _)| id).collect());
+        let due = self.state.sessions.with_deadlines().filter(|(.., deadline_ms)| *deadline_ms == self.state.clock_ms);
+        OVERLOOKED.set(due.skip(1).map(|(id, ..)| id).collect());
     }
 
     /// For `ExpiredSessionRenewed`: the TTL to report for a dead session.

@@ -104,11 +104,13 @@ impl<'a> Step<'a> {
             self.state.queues.note_key(written.key, own.map(|(name, _)| name));
         }
         let bound = before.and_then(PackedVersion::session);
-        if bound != written.session {
+        let continued = before.filter(|_| !written.anew);
+        let token = written.claim.then(|| continued.map_or(draft.revision, PackedVersion::create_revision));
+        if bound != written.session || token != before.and_then(PackedVersion::token) {
             self.unbind(bound, written.key);
             if let Some(session) = written.session.and_then(|id| self.state.sessions.get_mut(id)) {
                 // Copy the key: a slice of a message would keep the whole message in memory.
-                session.keys.insert(Bytes::copy_from_slice(written.key));
+                session.keys.insert(Bytes::copy_from_slice(written.key), token);
             }
         }
     }
@@ -158,6 +160,11 @@ impl<'a> Step<'a> {
         let before = self.leave_queue(draft, &name, token);
         queues.insert(name);
         before
+    }
+
+    /// Returns the name of the queue to which a claim's key belongs.
+    pub fn name_of_claim(key: &[u8]) -> Option<Bytes> {
+        split_claim_key(key).map(|(name, _)| Bytes::copy_from_slice(name))
     }
 
     /// Deletes a claim. The caller must then call `settle` for its queue.

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use super::calls::Call;
+use super::keys::split_claim_key;
 use crate::command::{Mode, SessionId, Token};
 
 /// All queues, by name.
@@ -107,6 +108,15 @@ impl Queues {
     pub fn contended_from(&self, start: &[u8]) -> impl Iterator<Item = (&Bytes, &Queue)> + use<'_> {
         let names = self.contended.range::<_, [u8]>((Bound::Included(start), Bound::Unbounded));
         names.filter_map(|name| Some((name, self.get(name)?)))
+    }
+
+    /// Whether the existing claim with this key and token waits. Visits no queue without waiters.
+    pub fn waits(&self, key: &[u8], token: Token) -> bool {
+        if self.contended.is_empty() {
+            return false;
+        }
+        let name = split_claim_key(key).map(|(name, _)| name).filter(|name| self.contended.contains(*name));
+        name.and_then(|name| self.get(name)).is_some_and(|queue| token > queue.frontier)
     }
 
     /// The number of claims in all queues.

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::version::KeyVersion;
-use crate::command::{Revision, SessionId};
+use crate::command::{Revision, SessionId, Token};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// The maximum length of a version's five varints.
@@ -158,6 +158,11 @@ impl PackedVersion {
 
     pub fn is_claim(&self) -> bool {
         self.after_key().0 & flag::CLAIM != 0
+    }
+
+    /// The claim's token, if this version is a claim.
+    pub fn token(&self) -> Option<Token> {
+        self.is_claim().then(|| self.create_revision())
     }
 
     pub fn is_deleted(&self) -> bool {

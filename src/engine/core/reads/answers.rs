@@ -52,8 +52,8 @@ impl Query for Session {
     type Answer = SessionView;
 
     fn answer(&self, state: &State) -> Result<SessionView, Refusal> {
-        let session = state.sessions.get(self.0).ok_or(Refusal::SessionUnknown(self.0))?;
-        Ok(session_view(state, self.0, session))
+        let (session, deadline_ms) = state.sessions.with_deadline(self.0).ok_or(Refusal::SessionUnknown(self.0))?;
+        Ok(session_view(state, self.0, session, deadline_ms))
     }
 }
 
@@ -62,16 +62,16 @@ impl Query for Sessions {
 
     fn answer(&self, state: &State) -> Result<Vec<SessionView>, Refusal> {
         let page = state.sessions.above(self.after).take(self.limit);
-        Ok(page.map(|(id, session)| session_view(state, id, session)).collect())
+        Ok(page.map(|(id, session, deadline_ms)| session_view(state, id, session, deadline_ms)).collect())
     }
 }
 
-fn session_view(state: &State, id: SessionId, session: &crate::sessions::Session) -> SessionView {
+fn session_view(state: &State, id: SessionId, session: &crate::sessions::Session, deadline_ms: u64) -> SessionView {
     SessionView {
         id,
         owner: session.owner.to_string(),
         ttl_ms: session.ttl_ms,
-        remaining_ms: session.deadline_ms.saturating_sub(state.clock_ms),
+        remaining_ms: deadline_ms.saturating_sub(state.clock_ms),
         opened_wall_ms: session.opened_wall_ms,
         keys: session.keys.iter().cloned().collect(),
         principal: session.principal.to_string(),

@@ -12,6 +12,7 @@ use crate::keyspace::PackedVersion;
 use crate::keyspace::span::Interval;
 use crate::keyspace::version::KeyVersion;
 use crate::sessions::Session;
+use crate::sessions::bound_keys::BoundKeys;
 use crate::state::State;
 use crate::tree::acl::Acl;
 
@@ -103,12 +104,25 @@ impl State {
 
     /// Iterates over all sessions, in the order of their ids.
     pub fn session_refs(&self) -> impl Iterator<Item = SessionRef<'_>> {
-        self.sessions.iter().map(|(id, session)| SessionRef::new(id, session))
+        self.sessions.with_deadlines().map(|(id, session, deadline_ms)| SessionRef::new(id, session, deadline_ms))
     }
 
     /// Finds a session.
     pub fn session_ref(&self, id: SessionId) -> Option<SessionRef<'_>> {
-        self.sessions.get(id).map(|session| SessionRef::new(id, session))
+        self.sessions.with_deadline(id).map(|(session, deadline_ms)| SessionRef::new(id, session, deadline_ms))
+    }
+
+    /// Returns the number of a session's keys, and its claims in the order of their keys. Each
+    /// claim is a token, and whether it owns its lock. An unknown session has neither.
+    pub fn claims_of(&self, id: SessionId) -> (usize, impl Iterator<Item = (Token, bool)>) {
+        let keys = self.sessions.get(id).map(|session| &session.keys);
+        let claims = keys.into_iter().flat_map(BoundKeys::with_tokens).filter_map(|(key, token)| Some((key, token?)));
+        (keys.map_or(0, BoundKeys::len), claims.map(|(key, token)| (token, !self.queues.waits(key, token))))
+    }
+
+    /// Whether any session is attached to a connection.
+    pub fn has_attached_sessions(&self) -> bool {
+        self.sessions.attached > 0
     }
 }
 
@@ -142,8 +156,8 @@ impl<'a> ClaimRef<'a> {
 }
 
 impl<'a> SessionRef<'a> {
-    fn new(id: SessionId, session: &'a Session) -> Self {
-        let Session { ttl_ms, opened_wall_ms, deadline_ms, .. } = *session;
+    fn new(id: SessionId, session: &'a Session, deadline_ms: u64) -> Self {
+        let Session { ttl_ms, opened_wall_ms, .. } = *session;
         let renewed_ms = deadline_ms.saturating_sub(ttl_ms);
         Self { id, owner: &session.owner, ttl_ms, renewed_ms, opened_wall_ms, session }
     }

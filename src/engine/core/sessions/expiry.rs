@@ -67,7 +67,7 @@ impl Step<'_> {
             return self.end_session(id);
         };
         let (mut part, mut weight) = (Vec::new(), 0);
-        for key in &session.keys {
+        for key in session.keys.iter() {
             if weight >= DELETE_KEYS_MAX {
                 break;
             }
@@ -90,16 +90,17 @@ impl Step<'_> {
 
     /// Ends a session, deletes its keys in one revision, and returns the number of deleted keys.
     fn end_session(&mut self, id: SessionId) -> usize {
-        let Some(session) = self.state.sessions.get(id) else {
+        let Some(session) = self.state.sessions.get_mut(id) else {
             return 0;
         };
-        let keys = session.keys.clone();
+        let keys = std::mem::take(&mut session.keys);
+        let in_order = keys.with_tokens();
         #[cfg(madsim)]
-        let keys = crate::mistakes::in_some_order(keys);
+        let in_order = crate::mistakes::in_some_order(in_order);
         let mut claims = Vec::new();
         let mut draft = self.draft();
-        for key in &keys {
-            match self.state.claim_of(key) {
+        for (key, token) in in_order {
+            match token.and_then(|token| Some((Self::name_of_claim(key)?, token))) {
                 Some(claim) => claims.push(claim),
                 None => {
                     self.note_ended_node(id, key);

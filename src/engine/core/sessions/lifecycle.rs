@@ -41,7 +41,7 @@ impl Step<'_> {
             return Ok(Reply::SessionOpened { id, ttl_ms });
         }
         check_limit("sessions", self.state.sessions.len() + 1, SESSIONS_MAX)?;
-        self.state.sessions.insert(id, Session::new(opened, clock_ms.saturating_add(ttl_ms), self.wall_ms));
+        self.state.sessions.insert(id, Session::new(opened, self.wall_ms), clock_ms.saturating_add(ttl_ms));
         self.digest.tag(tag::OPEN).number(id.0).number(ttl_ms).bytes(owner.as_bytes());
         self.digest.opened(opened);
         Ok(Reply::SessionOpened { id, ttl_ms })

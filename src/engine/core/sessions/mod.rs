@@ -4,10 +4,11 @@
 //!
 //! - Every session appears once in the deadline index, and is counted once in the index of TTLs.
 //! - A session's key list holds exactly the live keys that are bound to the session, including
-//!   claims.
+//!   claims with their tokens.
 //! - A renewal only moves a deadline forward, and a deadline is at most one TTL ahead of the clock.
 //!   Both hold because the clock never goes back and a session's TTL never changes.
 
+pub(crate) mod bound_keys;
 pub(crate) mod ends;
 pub(crate) mod expiry;
 pub(crate) mod lifecycle;
@@ -15,9 +16,9 @@ pub(crate) mod retry;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
+use self::bound_keys::BoundKeys;
 use self::retry::{FirstReply, Retries};
 use crate::command::{OpenSession, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
@@ -26,7 +27,7 @@ use crate::refusal::Refusal;
 /// All sessions, indexed by id and by deadline.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sessions {
-    by_id: OrdMap<SessionId, Arc<Session>>,
+    by_id: OrdMap<SessionId, Timed>,
     deadlines: OrdSet<(u64, SessionId)>,
     /// How many sessions have each TTL.
     ttls: OrdMap<u64, u64>,
@@ -43,15 +44,24 @@ const SESSION_BYTES: usize = 1280;
 /// The deadline that marks a session as closed while some of its keys remain to be deleted.
 pub(crate) const CLOSED_MS: u64 = 0;
 
+/// A session, beside all that its renewal needs. So a renewal never reads the session, and doesn't
+/// copy it while a clone of the state exists.
+#[derive(Clone, Debug, PartialEq)]
+struct Timed {
+    deadline_ms: u64,
+    /// A copy of the session's TTL, which never changes.
+    ttl_ms: u64,
+    session: Arc<Session>,
+}
+
 /// One session.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Session {
     pub owner: Arc<str>,
     pub ttl_ms: u64,
-    pub deadline_ms: u64,
     pub opened_wall_ms: u64,
     /// The live keys bound to the session.
-    pub keys: OrdSet<Bytes>,
+    pub keys: BoundKeys,
     pub retries: Retries,
     /// The principal that opened the session. For this field and the next three, see
     /// [`crate::OpenSession`].
@@ -64,17 +74,17 @@ pub(crate) struct Session {
 
 impl Session {
     /// Creates a session without keys or remembered replies.
-    pub fn new(opened: &OpenSession, deadline_ms: u64, opened_wall_ms: u64) -> Self {
+    pub fn new(opened: &OpenSession, opened_wall_ms: u64) -> Self {
         Self {
             owner: Arc::from(opened.owner.as_str()),
             ttl_ms: opened.ttl_ms,
-            deadline_ms,
             opened_wall_ms,
-            keys: OrdSet::new(),
+            keys: BoundKeys::default(),
             retries: Retries::default(),
-            principal: Arc::from(opened.principal.as_str()),
+            // Empty defaults share one allocation.
+            principal: if opened.principal.is_empty() { Arc::default() } else { Arc::from(opened.principal.as_str()) },
             kind: opened.kind,
-            password: Arc::from(&opened.password[..]),
+            password: if opened.password.is_empty() { Arc::default() } else { Arc::from(&opened.password[..]) },
             connection: opened.connection,
         }
     }
@@ -105,13 +115,18 @@ impl Session {
 
 impl Sessions {
     pub fn get(&self, id: SessionId) -> Option<&Session> {
-        self.by_id.get(&id).map(|session| &**session)
+        self.by_id.get(&id).map(|timed| &*timed.session)
+    }
+
+    /// Returns a session with its deadline.
+    pub fn with_deadline(&self, id: SessionId) -> Option<(&Session, u64)> {
+        self.by_id.get(&id).map(|timed| (&*timed.session, timed.deadline_ms))
     }
 
     /// Use this method only to change a session's keys or connection. To move the deadline, use
     /// [`Self::renew`]. To change the retry table, use [`Self::retries`].
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
-        self.by_id.get_mut(&id).map(Arc::make_mut)
+        self.by_id.get_mut(&id).map(|timed| Arc::make_mut(&mut timed.session))
     }
 
     /// Changes a session's retry table, and updates the memory count. `None` if the session is
@@ -130,31 +145,31 @@ impl Sessions {
     /// # Errors
     /// [`Refusal::SessionUnknown`], [`Refusal::SessionExpired`].
     pub fn alive(&self, id: SessionId, clock_ms: u64) -> Result<&Session, Refusal> {
-        let session = self.get(id).ok_or(Refusal::SessionUnknown(id))?;
-        if session.deadline_ms <= clock_ms {
+        let (session, deadline_ms) = self.with_deadline(id).ok_or(Refusal::SessionUnknown(id))?;
+        if deadline_ms <= clock_ms {
             return Err(Refusal::SessionExpired(id));
         }
         Ok(session)
     }
 
-    pub fn insert(&mut self, id: SessionId, session: Session) {
+    pub fn insert(&mut self, id: SessionId, session: Session, deadline_ms: u64) {
         debug_assert!(self.get(id).is_none(), "an id is used once");
-        self.deadlines.insert((session.deadline_ms, id));
+        self.deadlines.insert((deadline_ms, id));
         *self.ttls.entry(session.ttl_ms).or_insert(0) += 1;
         self.memory += session.memory();
         self.attached += usize::from(session.kind == SessionKind::Attached);
-        self.by_id.insert(id, Arc::new(session));
+        self.by_id.insert(id, Timed { deadline_ms, ttl_ms: session.ttl_ms, session: Arc::new(session) });
     }
 
     /// Removes a session. Its keys must already be deleted.
     pub fn remove(&mut self, id: SessionId) {
-        let Some(session) = self.by_id.remove(&id) else {
+        let Some(Timed { deadline_ms, session, .. }) = self.by_id.remove(&id) else {
             return;
         };
         debug_assert!(session.keys.is_empty(), "a session's keys are deleted before the session");
         self.memory = self.memory.saturating_sub(session.memory());
         self.attached -= usize::from(session.kind == SessionKind::Attached);
-        self.deadlines.remove(&(session.deadline_ms, id));
+        self.deadlines.remove(&(deadline_ms, id));
         let same = self.ttls.get(&session.ttl_ms).copied().unwrap_or(0);
         if same > 1 {
             self.ttls.insert(session.ttl_ms, same - 1);
@@ -165,23 +180,22 @@ impl Sessions {
 
     /// Sets a live session's deadline to `clock_ms` plus the session's TTL, and returns the TTL.
     pub fn renew(&mut self, id: SessionId, clock_ms: u64) -> Option<u64> {
-        let session = self.alive(id, clock_ms).ok()?;
-        let (ttl_ms, before_ms) = (session.ttl_ms, session.deadline_ms);
-        let deadline_ms = clock_ms.saturating_add(ttl_ms);
+        let timed = self.by_id.get_mut(&id).filter(|timed| timed.deadline_ms > clock_ms)?;
+        let deadline_ms = clock_ms.saturating_add(timed.ttl_ms);
+        let before_ms = std::mem::replace(&mut timed.deadline_ms, deadline_ms);
         debug_assert!(deadline_ms >= before_ms, "deadlines move only forward");
         if deadline_ms != before_ms {
             self.deadlines.remove(&(before_ms, id));
             self.deadlines.insert((deadline_ms, id));
-            self.get_mut(id)?.deadline_ms = deadline_ms;
         }
-        Some(ttl_ms)
+        Some(timed.ttl_ms)
     }
 
     /// Marks a session as closed, by moving its deadline into the past. The next entries then
     /// delete its remaining keys, as for an expired session.
     pub fn close(&mut self, id: SessionId) {
-        let Some(session) = self.get_mut(id) else { return };
-        let before_ms = std::mem::replace(&mut session.deadline_ms, CLOSED_MS);
+        let Some(timed) = self.by_id.get_mut(&id) else { return };
+        let before_ms = std::mem::replace(&mut timed.deadline_ms, CLOSED_MS);
         self.deadlines.remove(&(before_ms, id));
         self.deadlines.insert((CLOSED_MS, id));
     }
@@ -201,13 +215,19 @@ impl Sessions {
 
     /// Returns all sessions in id order.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> + Send + '_ {
-        self.by_id.iter().map(|(id, session)| (*id, &**session))
+        self.by_id.iter().map(|(id, timed)| (*id, &*timed.session))
     }
 
-    /// Returns the sessions with ids greater than `after`, in order.
-    pub fn above(&self, after: u64) -> impl Iterator<Item = (SessionId, &Session)> {
+    /// Returns all sessions in id order, each with its deadline.
+    pub fn with_deadlines(&self) -> impl Iterator<Item = (SessionId, &Session, u64)> + Send + '_ {
+        self.by_id.iter().map(|(id, timed)| (*id, &*timed.session, timed.deadline_ms))
+    }
+
+    /// Returns the sessions with ids greater than `after`, in order, each with its deadline.
+    pub fn above(&self, after: u64) -> impl Iterator<Item = (SessionId, &Session, u64)> {
         let from = after.checked_add(1).map(SessionId);
-        from.into_iter().flat_map(|from| self.by_id.range(from..)).map(|(id, session)| (*id, &**session))
+        let sessions = from.into_iter().flat_map(|from| self.by_id.range(from..));
+        sessions.map(|(id, timed)| (*id, &*timed.session, timed.deadline_ms))
     }
 
     /// Checks the module's invariants in O(n log n). The sessions' key lists aren't checked here:
@@ -225,11 +245,11 @@ impl Sessions {
         if attached != self.attached {
             return Err(format!("{attached} sessions are attached, counted as {}", self.attached));
         }
-        for (id, session) in self.iter() {
-            if !self.deadlines.contains(&(session.deadline_ms, id)) {
+        for (id, session, deadline_ms) in self.with_deadlines() {
+            if !self.deadlines.contains(&(deadline_ms, id)) {
                 return Err(format!("session {id} is missing among the deadlines"));
             }
-            if session.deadline_ms > clock_ms.saturating_add(session.ttl_ms) {
+            if deadline_ms > clock_ms.saturating_add(session.ttl_ms) {
                 return Err(format!("session {id} would live longer than its TTL"));
             }
             session.retries.verify(retry_bytes_max).map_err(|broken| format!("session {id}: {broken}"))?;

@@ -115,7 +115,7 @@ impl State {
         let waiting = waiting.filter(|_| !ringfence_probes::plant!(RestoreKeepsWaiters));
         let mut step = Step::new(self, 0);
         let (mut draft, mut queues) = (step.draft(), BTreeSet::new());
-        for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {
+        for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| session.keys.iter())) {
             step.delete_or_release(&mut draft, key, &mut queues);
         }
         // No waiters are left, so `settle` grants nothing here. It only removes empty queues.

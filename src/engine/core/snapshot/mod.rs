@@ -216,7 +216,10 @@ impl State {
         });
         let versions = self.keyspace.base().chain(self.keyspace.later());
         let versions = versions.map(|version| Ok(Record::Version(version?)));
-        let sessions = self.sessions.iter().flat_map(|(id, session)| session_records(id, session));
+        let sessions = self
+            .sessions
+            .with_deadlines()
+            .flat_map(|(id, session, deadline_ms)| session_records(id, session, deadline_ms));
         let permits = self.queues.all_set_permits().map(|(name, permits)| {
             let semaphore = self.queues.get(name).filter(|queue| queue.is_semaphore());
             let owners = semaphore.map_or(0, |queue| queue.owners() as u64);
@@ -249,12 +252,16 @@ impl State {
     }
 }
 
-fn session_records(id: SessionId, session: &sessions::Session) -> impl Iterator<Item = Record> + Send + '_ {
+fn session_records(
+    id: SessionId,
+    session: &sessions::Session,
+    deadline_ms: u64,
+) -> impl Iterator<Item = Record> + Send + '_ {
     let record = Record::Session(Session {
         id,
         owner: session.owner.to_string(),
         ttl_ms: session.ttl_ms,
-        deadline_ms: session.deadline_ms,
+        deadline_ms,
         opened_wall_ms: session.opened_wall_ms,
         sequence: session.retries.highest,
         principal: session.principal.to_string(),

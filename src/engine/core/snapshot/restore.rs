@@ -166,9 +166,9 @@ impl Restoring {
         if self.state.sessions.get(id).is_some() {
             return Err(format!("session {id} is there twice"));
         }
-        let mut session = sessions::Session::new(&opened, deadline_ms, opened_wall_ms);
+        let mut session = sessions::Session::new(&opened, opened_wall_ms);
         session.retries = Retries::up_to(sequence);
-        self.state.sessions.insert(id, session);
+        self.state.sessions.insert(id, session, deadline_ms);
         Ok(())
     }
 
@@ -263,7 +263,7 @@ impl Restoring {
         for version in state.keyspace.live() {
             if let Some(id) = version.session() {
                 let session = state.sessions.get_mut(id).ok_or_else(|| unknown(id))?;
-                session.keys.insert(version.own_key());
+                session.keys.insert(version.own_key(), version.token());
             }
         }
         let names: Vec<Bytes> = state.queues.from(Bound::Unbounded).map(|(name, _)| name.clone()).collect();

@@ -46,7 +46,7 @@ impl State {
         for version in self.keyspace.live() {
             let Some(id) = version.session() else { continue };
             bound += 1;
-            if !self.sessions.get(id).is_some_and(|session| session.keys.contains(version.key())) {
+            if !self.sessions.get(id).is_some_and(|session| session.keys.has(version.key(), version.token())) {
                 return Err(format!("key {} is not among those of its session {id}", readable(version.key())));
             }
         }

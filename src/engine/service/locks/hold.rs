@@ -9,9 +9,8 @@ use std::{future::poll_fn, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, Request, SessionId, Span, State,
-    Token,
-    query::{ClaimByKey, Stats},
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, Request, Revision, SessionId, Span,
+    State, Token, query::ClaimByKey,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -96,19 +95,19 @@ impl Service {
             Some(time) => timeout(time.min(NEWS_WAIT_MAX), self.list_claims(ids, term)).await.ok().and_then(Result::ok),
             None => None,
         };
-        let (lists, state) = listed.unwrap_or_else(|| (vec![None; renewed.len()], self.member().replica.state().1));
+        let (lists, revision) = listed.unwrap_or_else(|| (vec![None; renewed.len()], self.member().replica.revision()));
         // A session that has ended has no claims, even if its keys are still being deleted.
         let claims = lists.into_iter().zip(&renewed).map(|(list, ttl_ms)| ttl_ms.map_or(Some(Claims::new()), |_| list));
         let claims = claims.collect();
-        Ok((renewed, claims, self.header_at(state.read(&Stats)?.revision)))
+        Ok((renewed, claims, self.header_at(revision)))
     }
 
-    /// Returns the claims of sessions that were just renewed, and the state that has them.
-    async fn list_claims(&self, ids: Vec<SessionId>, term: Option<u64>) -> Result<(Vec<Option<Claims>>, State)> {
+    /// Returns the claims of sessions that were just renewed, and the revision that has them.
+    async fn list_claims(&self, ids: Vec<SessionId>, term: Option<u64>) -> Result<(Vec<Option<Claims>>, Revision)> {
         self.apply_renewal(term).await?;
-        let (_, state) = self.member().replica.state();
-        let is_long = listing::is_long(&state, &ids);
-        let list = move || (listing::list(&state, &ids), state);
+        let replica = self.member().replica.clone();
+        let is_long = listing::is_long(&replica.state().1, &ids);
+        let list = move || listing::list(&replica, &ids);
         if is_long { Ok(in_turn(self.member().reader.long().listing_turn().await, list).await?) } else { Ok(list()) }
     }
 

@@ -3,7 +3,8 @@
 //! All renewals of a batch get their answers at once. For 100 000 sessions, their lists would keep
 //! the runtime from Raft's heartbeats, so the long ones are built on a blocking thread.
 
-use ringfence_core::{SessionId, State, Token};
+use ringfence_core::{Revision, SessionId, State, Token, query::Stats};
+use ringfence_replica::Replica;
 
 /// The claims of a session, each with its token and whether it owns its lock.
 pub type Claims = Vec<(Token, bool)>;
@@ -14,20 +15,23 @@ const KEYS_MAX: usize = 20_000;
 const SHORT_MAX: usize = 100;
 
 pub(super) fn is_long(state: &State, ids: &[SessionId]) -> bool {
-    let keys = ids.iter().filter_map(|id| state.session_ref(*id)).map(|session| session.key_count());
-    ids.len() > SHORT_MAX || keys.sum::<usize>() > SHORT_MAX
+    ids.len() > SHORT_MAX || ids.iter().map(|id| state.claims_of(*id).0).sum::<usize>() > SHORT_MAX
 }
 
-/// Returns each session's claims, or `None` for a session whose keys would exceed [`KEYS_MAX`].
-pub(super) fn list(state: &State, ids: &[SessionId]) -> Vec<Option<Claims>> {
+/// Returns each session's claims, or `None` for a session whose keys would exceed [`KEYS_MAX`], and
+/// the revision that has them.
+///
+/// It takes its own clone of the state, so that no clone waits for a thread or an answer. While a
+/// clone exists, each entry copies all the nodes that it changes.
+pub(super) fn list(replica: &Replica, ids: &[SessionId]) -> (Vec<Option<Claims>>, Revision) {
+    let (_, state) = replica.state();
     let mut keys_left = KEYS_MAX;
     let claims_of = |id: &SessionId| {
-        let Some(session) = state.session_ref(*id) else { return Some(Claims::new()) };
-        keys_left = keys_left.checked_sub(session.key_count())?;
-        let claims = session.keys().filter_map(|key| state.claim_ref(key));
-        Some(claims.map(|claim| (claim.token, claim.granted_wall_ms.is_some())).collect())
+        let (keys, claims) = state.claims_of(*id);
+        keys_left = keys_left.checked_sub(keys)?;
+        Some(claims.collect())
     };
-    ids.iter().map(claims_of).collect()
+    (ids.iter().map(claims_of).collect(), state.read(&Stats).unwrap_or_default().revision)
 }
 
 #[cfg(test)]
@@ -55,5 +59,20 @@ mod tests {
         assert_eq!(service.renew_with_claims(ids[..3].to_vec()).await.unwrap().1, expected[..3]);
         let (renewed, claims, _) = service.renew_with_claims(ids).await.unwrap();
         assert_eq!((renewed, claims), (vec![Some(60_000); 1000], vec![None; 1000]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listing_takes_the_state_only_when_its_turn_has_come() {
+        let (cluster, service) = service_at(LEVEL_NEWEST);
+        cluster.apply((1..=1000).map(|id| open(id, 60_000)));
+        let busy = service.member().reader.long().listing_turn().await;
+        let meanwhile = async {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            cluster.apply([Command::Claim(Claim::new("lock", SessionId(1)))]);
+            drop(busy);
+        };
+        let (renewed, ()) = tokio::join!(service.renew_with_claims((1..=1000).map(SessionId).collect()), meanwhile);
+        let (_, claims, header) = renewed.unwrap();
+        assert_eq!(claims[0], Some(vec![(header.revision, true)]));
     }
 }

@@ -76,6 +76,19 @@ fn assert_same_answers(one: &State, other: &State) {
     }
 }
 
+/// Asserts that the views which spare a search find what that search finds.
+fn assert_shortcuts_agree(state: &State) {
+    for session in state.session_refs() {
+        let searched = session.keys().filter_map(|key| state.claim_ref(key));
+        let searched: Vec<_> = searched.map(|claim| (claim.token, claim.granted_wall_ms.is_some())).collect();
+        let (keys, claims) = state.claims_of(session.id);
+        assert_eq!((keys, claims.collect()), (session.key_count(), searched));
+    }
+    let names = Span::From(Bytes::new());
+    let contended = state.queues_in(&names).filter(|queue| queue.waiting() > 0).map(|queue| queue.name);
+    assert!(contended.eq(state.contended_queues_in(&names).map(|queue| queue.name)));
+}
+
 fn assert_same_outcome(one: &Outcome, other: &Outcome) {
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }
@@ -122,6 +135,7 @@ proptest! {
             let outcome = state.apply(entry);
             prop_assert_eq!(outcome.replies.len(), entry.requests.len());
             prop_assert_eq!(state.verify_invariants(), Ok(()));
+            assert_shortcuts_agree(&state);
             model.follow(&state, &outcome);
         }
         model.compare_history(&state);

@@ -182,6 +182,9 @@ pub(crate) async fn allow_renewal(member: &Member, principal: &Principal, ids: &
 /// renew it.
 pub(crate) fn find_attached(member: &Member, ids: &[SessionId]) -> Option<SessionId> {
     let (_, state) = member.replica.state();
+    if !state.has_attached_sessions() {
+        return None;
+    }
     ids.iter().copied().find(|id| state.read(&SessionOwner(*id)).is_ok_and(|owner| owner.kind == SessionKind::Attached))
 }
 
