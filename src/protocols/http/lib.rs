@@ -24,6 +24,7 @@ mod neighbours;
 pub mod overview;
 pub mod page;
 pub mod problem;
+mod reuse;
 pub mod sagas;
 mod shapes;
 

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A caller's effective rights. Callers with equal rights see the same data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions {
     pub admin: bool,
     pub read: KeySet,
@@ -135,6 +135,12 @@ impl Visible {
 
     pub fn revision(&self) -> u64 {
         self.stats.revision
+    }
+
+    /// The numbers of all locks and of all sessions, which a search may have to visit. They include
+    /// those that the caller may not see, so never show them.
+    pub fn sizes(&self) -> (u64, u64) {
+        (self.stats.queues, self.stats.sessions)
     }
 
     /// Visits the locks and elections, in the order of their names.

@@ -107,7 +107,8 @@ async fn find_locks(ask: Ask) -> Answer {
         },
         reverse: ask.params.flag(&REVERSE),
     };
-    ask.found(&ask.service.browse(move |visible| search.run(visible)).await?)
+    let reused = ask.frontend.locks.clone();
+    ask.found(&ask.service.browse(move |visible| search.run(visible, &reused)).await?)
 }
 
 async fn show_lock(ask: Ask) -> Answer {
@@ -120,7 +121,8 @@ async fn show_lock(ask: Ask) -> Answer {
 
 async fn find_sessions(ask: Ask) -> Answer {
     let search = search(&ask);
-    ask.found(&ask.service.browse(move |visible| sessions::find(visible, &search)).await?)
+    let reused = ask.frontend.sessions.clone();
+    ask.found(&ask.service.browse(move |visible| sessions::find(visible, &search, &reused)).await?)
 }
 
 async fn list_keys(ask: Ask) -> Answer {
@@ -137,11 +139,12 @@ async fn list_keys(ask: Ask) -> Answer {
 
 async fn find_all(ask: Ask) -> Answer {
     let search = Search { limit: ask.params.number(&EACH).unwrap_or(EACH_DEFAULT) as usize, ..search(&ask) };
+    let frontend = ask.frontend.clone();
     let results = ask.service.browse(move |visible| SearchResults {
         hosts: locks::hosts(visible, &search.needle, search.limit),
         keys: keys::find(visible, &search.needle, search.limit),
-        sessions: sessions::find(visible, &search).sessions,
-        locks: LockSearch { search, ..LockSearch::default() }.run(visible).locks,
+        sessions: sessions::find(visible, &search, &frontend.sessions).sessions,
+        locks: LockSearch { search, ..LockSearch::default() }.run(visible, &frontend.locks).locks,
     });
     ask.found(&results.await?)
 }

@@ -53,7 +53,14 @@ impl Frontend {
     /// this member's data is lost when its process ends.
     pub fn new(service: Service, members: Members, cluster_name: String, temporary: bool) -> Self {
         let overview = Overview::begin(&service, &members, cluster_name, temporary);
-        Self { service, members, overview, description: &DESCRIPTION }
+        Self {
+            service,
+            members,
+            overview,
+            locks: Default::default(),
+            sessions: Default::default(),
+            description: &DESCRIPTION,
+        }
     }
 
     /// Returns the routes of the API and of the operators' page.

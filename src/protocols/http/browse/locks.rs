@@ -13,16 +13,17 @@ use super::{
     lock::{LockRow, NOTE_BYTES},
     search::{HostCount, Needle, Search, busiest},
 };
+use crate::reuse::Reused;
 
 /// A filter for one kind of lock.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Only {
     Queued,
     Elections,
 }
 
 /// The column that orders a list.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Sort {
     Name,
     Holder,
@@ -33,7 +34,7 @@ pub enum Sort {
 }
 
 /// A search for locks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct LockSearch {
     pub search: Search,
     pub prefix: Bytes,
@@ -43,7 +44,7 @@ pub struct LockSearch {
 }
 
 /// One page of the locks that were found.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct FoundLocks {
     pub locks: Vec<LockRow>,
     /// The number of all locks that the caller may see.
@@ -56,17 +57,28 @@ pub struct FoundLocks {
 }
 
 /// The number of locks of each kind that pass all filters except `only`.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 struct KindCounts {
     all: usize,
     queued: usize,
     elections: usize,
 }
 
+/// Recent searches, each with the names on its page, and an answer without rows.
+pub type ReusedLocks = Reused<LockSearch, (Vec<Bytes>, FoundLocks)>;
+
 impl LockSearch {
-    pub fn run(&self, visible: &Visible) -> FoundLocks {
+    /// Finds locks. Among very many, the counts and the choice of locks may come from an earlier
+    /// search, but each row is current.
+    pub fn run(&self, visible: &Visible, reused: &ReusedLocks) -> FoundLocks {
+        let (locks, _) = visible.sizes();
+        let (names, answer) = reused.list(locks, visible.permissions(), self, || self.choose(visible));
+        FoundLocks { locks: names.iter().filter_map(|name| LockRow::find(visible, name)).collect(), ..answer }
+    }
+
+    fn choose(&self, visible: &Visible) -> (Vec<Bytes>, FoundLocks) {
         let (mut answer, mut rows) = (FoundLocks::default(), Vec::new());
-        let (mut by_host, mut hosts, mut clients) = (BTreeMap::new(), Vec::new(), Clients::new(visible));
+        let (mut by_host, mut hosts) = (BTreeMap::new(), Vec::new());
         for (place, queue) in visible.locks().enumerate() {
             answer.total += 1;
             if !self.matches(visible, queue) {
@@ -78,7 +90,7 @@ impl LockSearch {
                 Only::Elections => is_election,
             });
             hosts.clear();
-            hosts.extend(queue.claims().filter_map(|claim| clients.of(&claim).host));
+            hosts.extend(queue.claims().filter_map(|claim| client_of(visible, &claim).host));
             hosts.sort_unstable();
             hosts.dedup();
             if is_of_kind {
@@ -91,13 +103,12 @@ impl LockSearch {
             answer.counts.queued += usize::from(is_queued);
             answer.counts.elections += usize::from(is_election);
             if is_of_kind {
-                rows.push(((self.rank(&mut clients, queue), place), queue.name));
+                rows.push(((self.rank(visible, queue), place), queue.name));
             }
         }
         let found = rows.len();
         let page = self.search.page(rows, |a, b| if self.reverse { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
-        let locks = page.filter_map(|(_, name)| LockRow::find(visible, name)).collect();
-        FoundLocks { locks, found, hosts: busiest(by_host), ..answer }
+        (page.map(|(_, name)| name.clone()).collect(), FoundLocks { found, hosts: busiest(by_host), ..answer })
     }
 
     fn matches(&self, visible: &Visible, queue: QueueRef<'_>) -> bool {
@@ -113,12 +124,12 @@ impl LockSearch {
             && (needle.is_in(queue.name) || queue.claims().take(queue.owning()).any(is_in_claim))
     }
 
-    fn rank<'a>(&self, clients: &mut Clients<'a>, queue: QueueRef<'_>) -> Rank<'a> {
+    fn rank<'a>(&self, visible: &'a Visible, queue: QueueRef<'_>) -> Rank<'a> {
         let holder = || queue.claims().next();
         match self.sort {
             Sort::Name => Rank::Last,
             Sort::Holder => {
-                let client = holder().map(|claim| clients.of(&claim));
+                let client = holder().map(|claim| client_of(visible, &claim));
                 client.map_or(Rank::Last, |client| Rank::Holder(client.program, client.host))
             }
             Sort::Held => holder().and_then(|claim| claim.granted_wall_ms).map_or(Rank::Last, Rank::Since),
@@ -142,20 +153,8 @@ pub fn waiting_since_wall_ms(queue: QueueRef<'_>) -> Option<u64> {
     (queue.waiting() > 0).then(|| queue.claims().nth(queue.owning()))?.map(|claim| claim.claimed_wall_ms)
 }
 
-/// A cache of parsed session descriptions, since one session may have thousands of claims.
-struct Clients<'a> {
-    visible: &'a Visible,
-    known: BTreeMap<u64, Described<'a>>,
-}
-
-impl<'a> Clients<'a> {
-    fn new(visible: &'a Visible) -> Self {
-        Self { visible, known: BTreeMap::new() }
-    }
-
-    fn of(&mut self, claim: &ClaimRef<'_>) -> Described<'a> {
-        *self.known.entry(claim.session.0).or_insert_with(|| Described::parse(self.visible.owner_of(claim)))
-    }
+fn client_of<'a>(visible: &'a Visible, claim: &ClaimRef<'_>) -> Described<'a> {
+    Described::parse(visible.owner_of(claim))
 }
 
 /// A host, with the claims of its clients.
@@ -171,9 +170,8 @@ pub fn hosts(visible: &Visible, needle: &Needle, limit: usize) -> Vec<HostRow> {
     let of_sessions = visible.sessions().filter_map(|session| Described::parse(session.owner).host);
     let mut found: BTreeMap<_, (usize, usize)> =
         of_sessions.filter(|host| needle.is_in(host)).map(|host| ((host.len(), host), (0, 0))).collect();
-    let mut clients = Clients::new(visible);
     for claim in visible.locks().flat_map(QueueRef::claims) {
-        if let Some(host) = clients.of(&claim).host.filter(|host| needle.is_in(host)) {
+        if let Some(host) = client_of(visible, &claim).host.filter(|host| needle.is_in(host)) {
             let (holds, waits) = found.entry((host.len(), host)).or_default();
             *(if claim.granted_wall_ms.is_some() { holds } else { waits }) += 1;
         }

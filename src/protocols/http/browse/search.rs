@@ -10,7 +10,7 @@ use serde::Serialize;
 const HOSTS_MAX: usize = 20;
 
 /// Search text, which matches as a case-insensitive substring. Empty text matches everything.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Needle(String);
 
 impl Needle {
@@ -44,7 +44,7 @@ fn lowercase(text: &str) -> String {
 }
 
 /// The filters and the page that lists of locks and sessions have in common.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Search {
     pub needle: Needle,
     pub host: Option<String>,
@@ -72,7 +72,7 @@ impl Search {
 }
 
 /// A host, and the number of rows that remain when the list is filtered by that host.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct HostCount {
     host: String,
     count: usize,

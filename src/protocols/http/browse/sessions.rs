@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringfence_core::inspect::SessionRef;
+use ringfence_core::{SessionId, inspect::SessionRef};
 use ringfence_service::visible::{Bond, Visible};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use super::{
     client::{Client, Described},
     search::{HostCount, Search, busiest},
 };
-use crate::shapes::Name;
+use crate::{reuse::Reused, shapes::Name};
 
 /// Maximum number of locks that a session's row lists.
 const LOCKS_NAMED: usize = 5;
@@ -55,7 +55,29 @@ struct SessionLock {
     holds: bool,
 }
 
-pub fn find(visible: &Visible, search: &Search) -> FoundSessions {
+/// The sessions on a page, and the counts beside them.
+#[derive(Clone)]
+pub struct Choice {
+    ids: Vec<SessionId>,
+    total: usize,
+    found: usize,
+    hosts: Vec<HostCount>,
+}
+
+/// Recent searches for sessions.
+pub type ReusedSessions = Reused<Search, Choice>;
+
+/// Finds sessions. Among very many, the counts and the choice of sessions may come from an earlier
+/// search, but each row is current.
+pub fn find(visible: &Visible, search: &Search, reused: &ReusedSessions) -> FoundSessions {
+    let (_, sessions) = visible.sizes();
+    let Choice { ids, total, found, hosts } =
+        reused.list(sessions, visible.permissions(), search, || choose(visible, search));
+    let sessions = ids.into_iter().filter_map(|id| Some(row(visible, visible.session(id)?))).collect();
+    FoundSessions { sessions, total, found, hosts }
+}
+
+fn choose(visible: &Visible, search: &Search) -> Choice {
     let (mut total, mut rows, mut by_host) = (0, Vec::new(), BTreeMap::new());
     for session in visible.sessions() {
         total += 1;
@@ -66,12 +88,12 @@ pub fn find(visible: &Visible, search: &Search) -> FoundSessions {
         let Described { program, host, .. } = Described::parse(session.owner);
         host.into_iter().for_each(|host| *by_host.entry(host).or_default() += 1);
         if search.host.is_none() || host.is_some_and(|host| search.is_wanted_host(host)) {
-            rows.push(((host.is_none(), host, program, session.id), session));
+            rows.push((host.is_none(), host, program, session.id));
         }
     }
     let found = rows.len();
-    let sessions = search.page(rows, |a, b| a.0.cmp(&b.0)).map(|(_, session)| row(visible, session)).collect();
-    FoundSessions { sessions, total, found, hosts: busiest(by_host) }
+    let ids = search.page(rows, Ord::cmp).map(|(.., id)| id).collect();
+    Choice { ids, total, found, hosts: busiest(by_host) }
 }
 
 fn row(visible: &Visible, session: SessionRef<'_>) -> SessionRow {

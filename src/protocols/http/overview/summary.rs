@@ -1,23 +1,22 @@
 //! The part of the overview that depends on the caller's rights: counts, queues and stuck runs.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use ringfence_core::inspect::QueueRef;
-use ringfence_service::{
-    Service,
-    proposer::wall_ms,
-    visible::{Permissions, Visible},
-};
+use ringfence_service::{Service, proposer::wall_ms, visible::Visible};
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::{sync::Mutex, time::Instant};
+use tokio::sync::Mutex;
 
 use super::{
     findings::Finding,
     stuck_runs,
     trouble::{Kind, Severity},
 };
-use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
+use crate::{
+    browse::{lock::LockRow, locks::waiting_since_wall_ms},
+    reuse::Reused,
+};
 
 /// Maximum number of queues in a summary. Also the maximum number of findings about queues.
 const QUEUES: usize = 10;
@@ -27,12 +26,6 @@ const EXAMINED_MAX: usize = 100;
 /// at least `STUCK_HOLDS` times the lock's usual hold time.
 const STUCK_MS: u64 = 10 * 60 * 1000;
 const STUCK_HOLDS: u64 = 10;
-/// A summary is cached for this multiple of the time that it took to compute. That limits its cost
-/// to 2 % of one CPU.
-const REUSE_FACTOR: u32 = 50;
-const REUSE_MAX: Duration = Duration::from_secs(10);
-/// Maximum number of cached summaries. Callers with the same rights share one summary.
-const CACHED_MAX: usize = 64;
 
 /// The numbers of locks, sessions and keys that the caller may see.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
@@ -54,29 +47,29 @@ pub struct Summary {
     pub stuck: Vec<Finding>,
 }
 
-/// Caches summaries with their expiry, so that many open pages cost as much as one.
+/// Reuses summaries, so that many open pages cost as much as one.
 #[derive(Default)]
-pub struct Summaries(Mutex<Vec<(Permissions, Instant, Summary)>>);
+pub struct Summaries {
+    reused: Arc<Reused<(), Summary>>,
+    /// Held during a search, so that other requests wait for its result.
+    turn: Arc<Mutex<()>>,
+}
 
 impl Summaries {
     /// Returns the caller's summary, or `None` if the caller's credentials are invalid or this
     /// member is overloaded.
     pub async fn of(&self, caller: &Service) -> Option<Summary> {
-        let mut cached = self.0.lock().await;
-        cached.retain(|(_, until, _)| Instant::now() < *until);
-        let rights = caller.permissions().ok()?;
-        if let Some((.., summary)) = cached.iter().find(|(known, ..)| *known == rights) {
-            return Some(summary.clone());
+        let turn = self.turn.clone().lock_owned().await;
+        if let Some(summary) = self.reused.get(&caller.permissions().ok()?, &()) {
+            return Some(summary);
         }
-        let timed = |visible: &Visible| {
-            let began = Instant::now();
-            (summarize(visible), visible.permissions().clone(), began.elapsed())
+        let reused = self.reused.clone();
+        let search = move |visible: &Visible| {
+            // The search goes on if its request is dropped.
+            let _turn = turn;
+            reused.search(visible.permissions(), &(), || summarize(visible))
         };
-        let (summary, rights, took) = caller.survey(timed).await.ok()?;
-        if cached.len() < CACHED_MAX {
-            cached.push((rights, Instant::now() + REUSE_MAX.min(took * REUSE_FACTOR), summary.clone()));
-        }
-        Some(summary)
+        caller.survey(search).await.ok()
     }
 }
 
