@@ -7,6 +7,7 @@ pub mod free_space;
 pub mod growth;
 pub mod identity;
 pub mod log_store;
+pub mod progress;
 #[cfg(madsim)]
 pub mod read_log;
 pub mod snapshots;

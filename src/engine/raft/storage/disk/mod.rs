@@ -19,6 +19,7 @@ use super::{
         LogStore, record,
         scan::{self, Scan},
     },
+    progress::Progress,
     snapshots::{
         Snapshots,
         files::{Files, RealFiles},
@@ -61,6 +62,11 @@ impl Disk {
 
 /// Opens the disk and verifies all of its contents. This call blocks.
 pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
+    open_with(settings, failure, &Progress::default())
+}
+
+/// Opens the disk like [`open`], and notes its steps in `progress`.
+pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress) -> Result<Disk, StartError> {
     let path = match &settings.data {
         DataPlace::Directory(path) => path.clone(),
         DataPlace::Memory(_) => PathBuf::from("memory"),
@@ -102,7 +108,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let identity = scan::mark::<pb::Identity>(&*engine, Mark::Identity).map_err(in_log)?;
     identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, &path))?;
     let scan = Scan::of(&*engine).map_err(in_log)?;
-    let (snapshots, unreadable) = Snapshots::open(files, settings.cluster).map_err(at)?;
+    let (snapshots, unreadable) = Snapshots::open_with(files, settings.cluster, progress).map_err(at)?;
     let unreadable = unreadable.into_iter().map(|flaw| Flaw { file: path.join("snapshots").join(flaw.file), ..flaw });
     let unreadable: Vec<Flaw> = unreadable.collect();
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);

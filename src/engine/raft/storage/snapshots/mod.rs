@@ -33,6 +33,7 @@ use super::{
         rules::{Rule, kept},
     },
     growth::Growth,
+    progress::Progress,
 };
 use crate::{
     runtime::bulky::discard,
@@ -105,6 +106,11 @@ impl Snapshots {
     /// Opens the directory, reads the newest intact snapshot, and caches its decoded state. Also
     /// returns a `Flaw` for each newer file that is damaged. Changes nothing on disk.
     pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Vec<Flaw>)> {
+        Self::open_with(files, cluster, &Progress::default())
+    }
+
+    /// Opens the directory like [`Snapshots::open`], and notes its steps in `progress`.
+    pub fn open_with(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Vec<Flaw>)> {
         let mut names = files.list()?;
         names.retain(|name| name.ends_with(SUFFIX));
         names.sort();
@@ -120,8 +126,8 @@ impl Snapshots {
         let snapshots = Self { inner: Arc::new(inner) };
         for name in names.into_iter().rev() {
             let reloaded = files.reload(&name);
-            let (mut input, bytes) = files.open(&name)?;
-            match reloaded.and_then(|()| format::read(&mut *input, cluster)) {
+            let (input, bytes) = files.open(&name)?;
+            match reloaded.and_then(|()| format::read(&mut progress.reading(input, bytes), cluster)) {
                 Ok((meta, state)) => {
                     let current = Current { meta, name, bytes, plain_bytes: plain_bytes(&state), state: Some(state) };
                     *snapshots.inner.current.lock() = Some(current);
