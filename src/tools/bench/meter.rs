@@ -112,12 +112,15 @@ impl Meter {
         }
         match result {
             Ok(()) => self.took(begun.elapsed()),
-            Err(error) => {
-                let mut failures = self.stage.failures.lock();
-                failures.count += 1;
-                failures.first.get_or_insert_with(|| error.to_string());
-            }
+            Err(error) => self.failed(error),
         }
+    }
+
+    /// Records a failure, even during the warm-up.
+    pub fn failed(&self, error: impl Display) {
+        let mut failures = self.stage.failures.lock();
+        failures.count += 1;
+        failures.first.get_or_insert_with(|| error.to_string());
     }
 
     /// Records a duration that isn't an operation's latency, such as the age of a lease's last

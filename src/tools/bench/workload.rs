@@ -29,10 +29,10 @@ pub enum Workload {
     /// Watch all keys while other clients (--writers) write; measures the time from each write to
     /// its event.
     Watch,
-    /// Renew a session in a loop; members batch renewals for up to half a second.
+    /// Renew a session in a loop; members batch such renewals for 20 ms or more.
     Renew,
-    /// Hold a session with a TTL of ten seconds, which is renewed in the background; measures once
-    /// a second how old the last acknowledged renewal is.
+    /// Hold a session, which is renewed in the background; measures ten times in each TTL how old
+    /// the last acknowledged renewal is.
     Hold,
 }
 

@@ -71,6 +71,22 @@ async fn hold_keeps_more_sessions_than_connections_and_samples_them_each_second(
 }
 
 #[tokio::test]
+async fn hold_keeps_a_lock_for_each_session_and_releases_them() {
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    let more = ["--clients", "1500", "--connections", "2", "--locks", "--ttl", "60s", "--duration", "1s"];
+    let last = cli.objects(&[&["bench", "hold"], &more[..]].concat()).await.pop().unwrap();
+    assert_eq!((&last["clients"], &last["errors"]), (&Value::from(1500), &Value::from(0)), "{last}");
+    let revision = cli.objects(&["kv", "put", "probe", "x"]).await[0]["revision"].as_u64().unwrap();
+    assert!(revision > 2 * 1500, "each lock was taken and released, but the revision is {revision}");
+    for left in [["lock", "list"], ["session", "list"]] {
+        assert_eq!(cli.objects(&left).await, Vec::<Value>::new(), "hold leaves {left:?}");
+    }
+    for only_for_hold in ["--locks", "--ttl=5s", "--clients=100001"] {
+        cli.fails(2, &["bench", "put", only_for_hold]).await;
+    }
+}
+
+#[tokio::test]
 async fn a_missing_cluster_is_reported() {
     let cli = Cli::plain("127.0.0.1:1");
     let failure = cli.fails(69, &["--timeout", "1s", "bench", "put"]).await;

@@ -13,8 +13,8 @@ use super::{duration, number, positive_duration};
 pub struct BenchArgs {
     /// The workload.
     pub workload: Workload,
-    /// Number of concurrent clients.
-    #[arg(long, value_name = "N", default_value_t = workload::CLIENTS, allow_negative_numbers = true, value_parser = number::<u32>(1..=100_000))]
+    /// Number of concurrent clients; at most 100000, or 1000000 for hold.
+    #[arg(long, value_name = "N", default_value_t = workload::CLIENTS, allow_negative_numbers = true, value_parser = number::<u32>(1..=1_000_000))]
     pub clients: u32,
     /// Duration of the measurement.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
@@ -41,6 +41,12 @@ pub struct BenchArgs {
     /// Size of each value in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = workload::VALUE_BYTES, allow_negative_numbers = true, value_parser = number::<u32>(16..=1_048_576))]
     pub value_size: u32,
+    /// TTL of each session of hold; 10s by default.
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+    pub ttl: Option<Duration>,
+    /// Let each session of hold own a lock.
+    #[arg(long)]
+    pub locks: bool,
     /// Leave the keys that were written, instead of deleting them at the end.
     #[arg(long)]
     pub keep: bool,
@@ -61,6 +67,7 @@ Examples:
   ringfence bench put                                  64 clients write as fast as they can, for 10 s
   ringfence bench get --clients 1                      the latency of one client
   ringfence bench put --rate 2000 --duration 60s       the latency at 2000 writes a second
+  ringfence bench hold --clients 100000 --locks        100000 held locks, on 64 connections
   ringfence --json bench lock | tail -1 | jq .p99_ms
 
 The benchmark loads a running cluster, so don't use one that others need. Keys under --prefix are overwritten, and deleted at the

@@ -2,6 +2,7 @@
 
 mod claims;
 mod dataset;
+mod holding;
 mod keys;
 mod sessions;
 mod watching;
@@ -17,8 +18,12 @@ use crate::output::Object;
 use crate::output::exit;
 use crate::output::failure::Failure;
 
+/// Maximum number of clients in the workloads that run a task for each.
+const WORKERS_MAX: u32 = 100_000;
+
 /// Runs one workload.
 pub async fn run(context: &Context, args: BenchArgs) -> Done {
+    check(&args)?;
     let dataset = Dataset {
         prefix: args.prefix.clone(),
         keys: args.keys.into(),
@@ -45,7 +50,8 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
         Workload::Elect => {
             drive(&plan, |number, meter| claims::elect(client(number), dataset.clone(), meter), show).await
         }
-        Workload::Renew | Workload::Hold => sessions::run(&plan, args.workload, client, show).await?,
+        Workload::Renew => sessions::run(&plan, client, show).await?,
+        Workload::Hold => holding::run(context, &args, &plan, &clients, show).await?,
         Workload::Watch => watching::run(&plan, args.writers as usize, client, &dataset, show).await?,
     };
     context.output.progress_line("");
@@ -53,6 +59,15 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     context.output.either(|| object(args.workload, &report), || lines(args.workload, &report))?;
     cleared?;
     Ok(exit::DONE)
+}
+
+fn check(args: &BenchArgs) -> Result<(), Failure> {
+    match args.workload {
+        Workload::Hold => Ok(()),
+        _ if args.ttl.is_some() || args.locks => Err(Failure::usage("--ttl and --locks apply only to hold")),
+        _ if args.clients > WORKERS_MAX => Err(Failure::usage(format!("only hold takes over {WORKERS_MAX} --clients"))),
+        _ => Ok(()),
+    }
 }
 
 /// Reports progress as a status line, or as an object with `--json`.
