@@ -18,7 +18,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from . import curves, distance, java_client, parts, results, same_client, storm, turns
+from . import curves, distance, java_client, leases, parts, results, same_client, storm, turns
 from .parts import Results, Save, Skipped
 from .rounds import Case, medians
 from .systems import SYSTEMS
@@ -30,7 +30,7 @@ ROUND_S, WARMUP_S = 5, 0.5
 # At 180 puts a second, such a round has enough samples for a p99.
 LATENCY_ROUND_S = 7
 SAME_CLIENT = ["put", "get", "lock", "handoff", "watch"]
-OWN_CLIENTS = ["put", "renew"]
+OWN_CLIENTS = ["put"]
 SETTING_ROWS = {"machine": ["put", "large"], "zones": ["put"], "regions": ["put"]}
 ZOOKEEPER_WARMUP_S = 40
 GROWTH_S, GROWTH_WARMUP_S = 2, 1
@@ -143,6 +143,7 @@ def growth(name: str, given: Namespace) -> Results:
 # The most important parts come first.
 USUAL: dict[str, Callable[[Namespace], Results]] = {
     "same-client": with_etcds_client,
+    "leases": leases.measure,
     "failover-ringfence": partial(failover, "ringfence", []),
     "failover-etcd": partial(failover, "etcd", []),
     "failover-tight-etcd": partial(failover, "etcd", ["--tight"]),

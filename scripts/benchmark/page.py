@@ -2,7 +2,7 @@
 
 from html import escape
 
-from . import distance_report, java_client_report, last_release, words
+from . import distance_report, java_client_report, last_release, leases, words
 from .charts import DARK, LIGHT, STYLE
 from .curves import STEADY
 from .pictures import of_curve, of_failover, of_workloads
@@ -59,6 +59,9 @@ def sections(results):
         yield f"<h3>Where a peer is better</h3>\n<ul>{''.join(f'<li>{escape(one)}</li>' for one in losses)}</ul>\n" if losses else ""
         yield "".join(chart.svg(alone=False) for chart in of_workloads(results))
         yield table(words.WORKLOAD_HEAD, words.workload_rows(results))
+    if results["leases"]:
+        yield f"<h2>{leases.TITLE}</h2>\n"
+        yield from introduced([leases.table(results["leases"])])
     if results["java_client"]:
         yield f"<h2>{escape(java_client_report.TITLE)}</h2>\n"
         yield from introduced(java_client_report.tables(results["java_client"]))

@@ -44,7 +44,7 @@ class Case:
 # Clients with a connection each are programs of their own; those that share one are tasks of one program.
 SHARED = ["put", "get", "stale-get", "lock", "handoff", "watch"]
 USUAL = [
-    f"put@{SAME_WORK_RATE}", *[workload for workload in WORKLOADS if workload != "hold"],
+    f"put@{SAME_WORK_RATE}", *[workload for workload in WORKLOADS if workload not in ("renew", "hold")],
     *[f"{workload}/1" for workload in SHARED], "put:1", "lock:1", "watch+64", "watch+64/1",
 ]  # fmt: skip
 

@@ -19,6 +19,7 @@ from . import (
     distance_targets,
     failover_report,
     last_release,
+    leases,
     page,
     parts,
     publish,
@@ -105,6 +106,17 @@ class Fairness(unittest.TestCase):
         self.assertEqual(list(storm.rows({"etcd": run})), [wanted])
         older = {key: value for key, value in run.items() if key != "scale"}
         self.assertEqual(list(storm.rows({"etcd": older})), [])
+
+    def test_each_figure_of_a_lease_has_its_own_winner(self) -> None:
+        def summed_up(holder: float, single: float) -> dict[str, spread.Figures]:
+            one = figures(1, 2) | {"holder": holder, "single": single, "in_turn": 20}
+            return {row: leases.summed_up([one, {"failed": "x"}, one], row) for row in leases.ROWS}
+
+        ours, etcd = summed_up(30, 4), summed_up(60, 1)
+        rows = {row: {"ringfence": ours[row], "etcd": etcd[row]} for row in leases.ROWS}
+        *_, table = leases.table({"rounds": 3, "built_by": None, "rows": rows})
+        found = [[cell.split(" (")[0] for cell in row[1:]] for row in table]
+        self.assertEqual(found, [["**30**", "60"], ["4", "**1**"], ["≈ 20", "≈ 20"]])
 
     def test_kills_and_partitions_have_their_own_columns(self) -> None:
         waits = {"etcd, partition, tight": 3, "etcd, tight": 2, "etcd, default": 1}

@@ -86,8 +86,8 @@ def method(results: dict) -> list[str]:
         "locks use the usual recipe, and its automatic renewals can't be measured. Its events carry "
         "no value: its Rust client reads the changed node, and its Java client doesn't.",
         "etcd has no semaphores." if any("semaphore" in case for case in results["workloads"]) else "",
-        "Ringfence replicates renewals, and batches them for up to half a second when there are "
-        "many. In etcd only the leader sees them.",
+        "Ringfence replicates renewals, and [batches them](limits.md#renewals). In etcd only the "
+        "leader sees them, so a single one is faster there.",
     ]
     return [point for point in points if point]
 
@@ -102,6 +102,8 @@ def errors(results: dict) -> list[str]:
     cases = [*results["workloads"].items(), *results["same_client"].get("workloads", {}).items()]
     cases += [(f"{case}, several workers", of) for case, of in results["several_workers"].get("workloads", {}).items()]
     cases += [(f"{name}, {row}", systems) for name, setting in results["distance"].items() for row, systems in setting["rows"].items()]
+    if results["leases"]:
+        cases.append(("leases", results["leases"]["rows"]["holder"]))
     for curve in results["curves"].values():
         for name, points in curve["systems"].items():
             cases += [(f"{one}, {point['size']} {curve['axis']}", {name: point[one]}) for point in points for one in curve["workloads"]]
