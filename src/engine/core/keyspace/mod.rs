@@ -179,6 +179,9 @@ impl Keyspace {
             before.map(PackedVersion::mod_revision),
             "another version"
         );
+        if let Some(before) = before {
+            self.history.push([before.clone().into()]);
+        }
         self.record(draft, version, before.cloned());
     }
 
@@ -192,8 +195,8 @@ impl Keyspace {
             deleted: true,
             ..KeyVersion::default()
         });
-        self.record(draft, version.clone(), Some(before.clone()));
-        self.history.push(version.into());
+        self.history.push([before.clone().into(), version.clone().into()]);
+        self.record(draft, version, Some(before.clone()));
         Some(before)
     }
 
@@ -204,9 +207,6 @@ impl Keyspace {
         );
         self.count_live(&version, before.as_ref());
         self.bytes = self.bytes.saturating_add(version.size() as u64);
-        if let Some(before) = &before {
-            self.history.push(before.clone().into());
-        }
         draft.events.push(Event { version, before });
     }
 
@@ -332,7 +332,7 @@ impl Keyspace {
             };
             self.count_live(version, before.as_ref());
             let tombstone = version.is_deleted().then(|| version.clone());
-            before.into_iter().chain(tombstone).for_each(|older| self.history.push(older.into()));
+            before.into_iter().chain(tombstone).for_each(|older| self.history.push([older.into()]));
         }
         if revision > self.compacted {
             if self.history.newest_revision().is_some_and(|newest| newest >= revision) {

@@ -82,12 +82,13 @@ impl RevisionVersions {
 }
 
 impl History {
-    /// Appends a replaced version or a tombstone. It must be newer than the key's other past
-    /// versions.
-    pub fn push(&mut self, version: PastVersion) {
-        match self.by_key.get_mut(version.key()) {
-            Some(versions) => Arc::make_mut(versions).push(version),
-            None => drop(self.by_key.insert(version.own_key(), Arc::new(Versions::from(version)))),
+    /// Appends a replaced version, or a deleted one and its tombstone. They must be newer than the
+    /// key's other past versions.
+    pub fn push<const N: usize>(&mut self, newest: [PastVersion; N]) {
+        let Some(first) = newest.first() else { return };
+        match self.by_key.get_mut(first.key()).map(Arc::make_mut) {
+            Some(versions) => newest.into_iter().for_each(|version| versions.push(version)),
+            None => drop(self.by_key.insert(first.own_key(), Arc::new(Versions::Short(newest.into())))),
         }
     }
 

@@ -22,12 +22,6 @@ pub(crate) enum Versions {
     Long(Box<Vector<PastVersion>>),
 }
 
-impl From<PastVersion> for Versions {
-    fn from(version: PastVersion) -> Self {
-        Self::Short(VecDeque::from([version]))
-    }
-}
-
 impl Versions {
     pub fn len(&self) -> usize {
         match self {
