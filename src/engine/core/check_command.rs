@@ -45,6 +45,8 @@ impl Command {
             Self::AdvanceRevision { .. } => Ok(()),
             Self::ChangeAccess(change) => change.check(level),
             Self::RenewSessions { ids } => check_limit("sessions to renew", ids.len(), RENEWALS_MAX),
+            // Stored logs carry remarks for the lock history as such requests: see `remark.rs` in
+            // the service. Every level must refuse them, so that they never change the state.
             Self::AttachSession { connection: 0, .. } => {
                 Err(Refusal::InvalidArgument("connections are numbered from 1 on".to_owned()))
             }
