@@ -78,8 +78,7 @@ pub const ROLES_MAX: usize = 10_000;
 pub const USER_ROLES_MAX: usize = 64;
 /// Maximum number of rules per role.
 pub const RULES_PER_ROLE_MAX: usize = 1000;
-/// Maximum number of sessions. This many sessions, with a few keys each, take about 1 GiB of
-/// memory.
+/// Maximum number of sessions. This many sessions, with a lock each, take about 1.5 GiB of memory.
 pub const SESSIONS_MAX: usize = 1_000_000;
 /// The highest revision that `AdvanceRevision` may request. It is half of the largest possible
 /// revision, which leaves the other half of the range for later changes.
