@@ -71,7 +71,7 @@ def parts(everything: dict) -> Iterator[str]:
             "sides. After the slash is its servers' CPU time per operation, where less is better."
         )
         yield table(head, rows)
-        yield "Members and clients compete for the same CPUs and disk. Separate machines will give other figures."
+        yield "Members and clients compete for the same CPUs and disk. The ratios differ between machines, even of one kind."
     if incomplete := [*words.missing(everything), *words.errors(everything)]:
         yield "**Missing results and failed operations:**"
         yield "\n".join(f"- {one}" for one in incomplete)
