@@ -28,7 +28,7 @@ NODE_TOOLS = (
     "@types/node@20.19.0 etcd3@1.1.2 @grpc/grpc-js@1.14.7"
 )
 # The folders whose modules other folders import.
-SHARED = ["tests/support", "tests/compat/languages", "tests/compat/clients"]
+SHARED = ["scripts", "tests/support", "tests/compat/languages", "tests/compat/clients"]
 # The checks of these files need a built package. The steps verify/packages, verify/page and
 # `libraries` run them.
 PACKAGED = re.compile(

@@ -15,6 +15,7 @@ import elections
 import leases
 import readers
 import silence
+import strain
 from callers import IDLE
 from clusters import HICCUPS, Cluster
 from sweep import is_excused, strike, sweep
@@ -51,7 +52,7 @@ def sample() -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/compat/hiccups/run")
-    parser.add_argument("part", choices=["sweep", "leases", "elections", "sample"])
+    parser.add_argument("part", choices=["sweep", "leases", "elections", "strain", "sample"])
     parser.add_argument("systems", nargs="*", default=["ringfence"])
     parser.add_argument("--seconds", default="0.1,0.3,0.5,0.6,1,2,3,6")
     parser.add_argument("--only", default="")
@@ -77,6 +78,10 @@ def main() -> None:
             failures = elections.measure(cluster, options.times)
             if failures and not options.beside:
                 raise Failed("a call at a member of the majority failed")
+    elif options.part == "strain":
+        for name in strain.STRAINS:
+            with configured("ringfence") as cluster:
+                strain.measure(cluster, name, options.times)
     else:
         lengths = [float(seconds) for seconds in options.seconds.split(",")]
         for system in options.systems:
