@@ -14,8 +14,9 @@ from typing import Any
 from . import spread, turns
 from .charts import number
 from .measuring import NoResult, run
-from .systems import TITLES, Etcd
+from .systems import TITLES
 from .systems.as_etcd import RingfenceAsEtcd
+from .systems.etcd import Etcd
 from .systems.system import SystemInSetting
 
 HOLDERS = 3000
