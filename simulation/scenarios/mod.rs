@@ -227,6 +227,12 @@ pub const ALL: &[Scenario] = &[
         plan: || default_timeouts(3),
         script: |world| Box::pin(write_fates::batch_from_disk(world)),
     },
+    Scenario {
+        name: "evicted-batch",
+        about: "a follower learns its write's fate from an entry that has left the leader's cache",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::evicted_batch(world)),
+    },
 ];
 
 #[must_use]

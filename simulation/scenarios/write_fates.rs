@@ -72,8 +72,21 @@ pub(super) async fn batch_in_snapshot(world: World) -> Result<(), String> {
     Ok(())
 }
 
-/// The follower gets the batch's entry from the leader's disk, where it has no placements.
+/// The follower gets the batch's entry from a restarted member's disk, where it has no placements.
 pub(super) async fn batch_from_disk(world: World) -> Result<(), String> {
+    let roles = roles(&world).await?;
+    let write = commit_unseen(&world, roles).await;
+    world.kill(roles.leader, Kept::All);
+    world.kill(roles.other, Kept::All);
+    world.boot(roles.other);
+    world.withhold_entries(roles.sender, false);
+    stays_unknown(&world, write).await?;
+    world.boot(roles.leader);
+    Ok(())
+}
+
+/// The follower gets the batch's entry only after the leader's cache has dropped it.
+pub(super) async fn evicted_batch(world: World) -> Result<(), String> {
     let roles = roles(&world).await?;
     let write = commit_unseen(&world, roles).await;
     let entry = applied(&world, roles.leader);
@@ -85,7 +98,7 @@ pub(super) async fn batch_from_disk(world: World) -> Result<(), String> {
     world.withhold_entries(roles.sender, false);
     until_true("the entry on the follower", || applied(&world, roles.sender) >= entry).await?;
     world.on_client(ABOVE, transfer(vec![roles.leader], Some(roles.other))).await?;
-    stays_unknown(&world, write).await
+    succeeds_once(&world, write).await
 }
 
 /// Waits until the cluster is idle, and assigns the roles.

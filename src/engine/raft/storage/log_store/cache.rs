@@ -6,6 +6,7 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use ringfence_replica::tunable;
 use tokio::time::Instant;
 
+use super::placements::Placements;
 use crate::types::{LogEntry, Payload};
 
 /// The maximum total size of the durable entries in the cache. If a follower lags further behind,
@@ -27,6 +28,7 @@ pub struct Cache {
     noted: Option<(Instant, u64)>,
     /// The index in the sample before `noted`. Entries below this index are old enough to evict.
     old: u64,
+    evicted: Placements,
 }
 
 impl Cache {
@@ -40,11 +42,15 @@ impl Cache {
         self.bytes
     }
 
+    /// What remains of the entries before the cached ones.
+    pub fn evicted(&self) -> &Placements {
+        &self.evicted
+    }
+
     /// Adds the next entry.
     pub fn push(&mut self, entry: LogEntry) {
         let (now, index) = (Instant::now(), entry.log_id.index);
-        // A former leader's last entries can be applied only now, and only the cache has their
-        // placements. So they don't age while nobody leads.
+        // A former leader's last entries are applied only now, so they don't age while nobody leads.
         if self.entries.back().is_some_and(|last| last.log_id.leader_id != entry.log_id.leader_id) {
             self.noted = Some((now, index));
         } else if self.noted.is_none_or(|(noted, _)| now.duration_since(noted) >= AGE) {
@@ -62,6 +68,7 @@ impl Cache {
             |index, bytes| index <= last && (index < old || bytes > tunable("log-cache-bytes", CACHE_BYTES_MAX));
         while let Some(entry) = self.entries.pop_front_if(|entry| may_go(entry.log_id.index, self.bytes)) {
             self.bytes -= weight(&entry);
+            self.evicted.keep(entry);
         }
     }
 
@@ -71,6 +78,7 @@ impl Cache {
             self.bytes -= weight(&entry);
         }
         self.old = self.old.min(from);
+        self.evicted.truncate(from);
     }
 
     /// Removes the entry at `upto` and all earlier ones.

@@ -23,6 +23,7 @@ use ringfence_proto::storage as pb;
 
 mod cache;
 mod index;
+mod placements;
 #[cfg_attr(madsim, path = "simulated.rs")]
 mod queue;
 pub mod record;
@@ -221,8 +222,10 @@ impl LogStore {
         let (engine, indexes) = (self.shared.engine.clone(), wanted.clone());
         let (mut entries, bytes) = blocking(move || read_entries(&*engine, indexes, bytes_max)).await??;
         let next = wanted.start + entries.len() as u64;
+        let index = self.shared.index.lock();
+        entries.iter_mut().for_each(|entry| index.cache.evicted().restore(entry));
         if next == wanted.end && next < end && bytes < bytes_max {
-            entries.extend(self.shared.index.lock().cache.read(next..end, bytes_max - bytes));
+            entries.extend(index.cache.read(next..end, bytes_max - bytes));
         }
         Ok(entries)
     }
