@@ -92,3 +92,15 @@ async fn a_stream_outlasts_many_hiccups_but_no_outage() {
     let ((), impatient, patient) = tokio::join!(outages, ends(Patience::NONE), ends(Patience::default()));
     assert_eq!([impatient, patient], [Ok(5), Ok(40)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_at_a_silent_leader_waits_five_seconds_beside_its_successor() {
+    let cluster = fake_cluster(OTHER, PLENTY);
+    cluster.fake.mute.lock().extend(OTHER.leader);
+    let election = async {
+        sleep(MS * 400).await;
+        cluster.fake.lead(Leadership { term: OTHER.term + 1, ..ME });
+    };
+    let write = timeout(MS * 60_000, timed(Patience::default(), cluster.propose(put("a"))));
+    assert_eq!(tokio::join!(write, election).0, Ok(Err(54)));
+}
