@@ -40,7 +40,10 @@ mod renewals_tests;
 mod tests;
 pub(crate) mod withdrawals;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::RwLock;
 use ringfence_consensus::{Consensus, Ticket};
@@ -200,6 +203,11 @@ impl Proposer {
             return Err(WriteError::Stopping);
         }
         self.renewals.renew(&self.inner, ids, rules, urgency).await
+    }
+
+    /// The longest time for which a renewal now waits for others.
+    pub(crate) fn renewal_window(&self) -> Duration {
+        renewals::waits(&self.inner).1
     }
 
     /// Sends the queued renewals now, instead of at the end of their window.

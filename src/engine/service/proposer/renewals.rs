@@ -195,7 +195,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
 /// How long to delay a batch that closely follows the previous one. The shortest wait lets more
 /// renewals join. The longest is the renewal window of `docs/guarantees.md`, which is part of the
 /// bound on a lease's length.
-fn waits(inner: &Inner) -> (Duration, Duration) {
+pub(super) fn waits(inner: &Inner) -> (Duration, Duration) {
     let StatsAnswer { ttl_min_ms, sessions, .. } = inner.replica.read(&Stats).unwrap_or_default();
     let most_ms = (ttl_min_ms.unwrap_or(limits::TTL_MS_MIN) / 10).clamp(WINDOW_MS_MIN, WINDOW_MS_MAX);
     let least_ms = most_ms * sessions.min(SESSIONS_MANY) / SESSIONS_MANY;

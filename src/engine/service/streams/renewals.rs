@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Service, proposer::PROMPT_GAP};
+use crate::Service;
 
 /// One stream of renewals.
 pub struct RenewalStream {
@@ -46,7 +46,11 @@ impl RenewalStream {
         let is_alone = sessions <= 1 && matches!(*pace, Pace::New | Pace::Answered(_));
         let is_prompt = match *pace {
             Pace::New => true,
-            Pace::Answered(answered) => is_alone && answered.elapsed() <= PROMPT_GAP,
+            // The caller may work between two renewals. A single lease's holder pauses for longer,
+            // because the window is at most a tenth of its TTL.
+            Pace::Answered(answered) => {
+                is_alone && answered.elapsed() <= self.service.member().proposer.renewal_window()
+            }
             Pace::Asked | Pace::Background => false,
         };
         *pace = if is_alone { Pace::Asked } else { Pace::Background };
@@ -79,7 +83,10 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::{fake::*, proposer::WINDOW_MS_MAX};
+    use crate::{
+        fake::*,
+        proposer::{PROMPT_GAP, WINDOW_MS_MAX},
+    };
 
     const WINDOW: Duration = Duration::from_millis(WINDOW_MS_MAX);
 
@@ -102,7 +109,10 @@ mod tests {
         let (_cluster, stream) = busy_stream().await;
         assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
         assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
-        sleep(PROMPT_GAP * 2).await;
+        sleep(WINDOW / 2).await;
+        assert_eq!(time_of(&stream, 1).await, Duration::ZERO, "the caller has worked in between");
+        sleep(WINDOW * 2).await;
+        stream.service.renew(vec![SessionId(2)]).await.unwrap();
         assert_eq!(time_of(&stream, 1).await, WINDOW);
         assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
     }
