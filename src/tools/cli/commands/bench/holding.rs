@@ -30,6 +30,8 @@ pub async fn run(
     show: impl FnMut(&Progress),
 ) -> Result<Report, Failure> {
     let ttl = args.ttl.unwrap_or(TTL);
+    // An interrupted run's locks stay for their TTL, so each run has its own names.
+    let locks = format!("{}held/{}", args.prefix, std::process::id());
     let open = |number: usize| {
         if number > 0 && number.is_multiple_of(1000) {
             context.output.progress_line(&format!("{number} of {} sessions are open", plan.clients));
@@ -37,7 +39,7 @@ pub async fn run(
         // A client renews sessions of about the same age together. Filling one client after the
         // other keeps the clients from all renewing at the same moment.
         let client = &clients[number * clients.len() / plan.clients];
-        Holder::open(client, ttl, args.locks.then(|| format!("{}held/{number:07}", args.prefix)))
+        Holder::open(client, ttl, args.locks.then(|| format!("{locks}/{number:07}")))
     };
     let holders: Vec<Holder> = stream::iter(0..plan.clients).map(open).buffered(CALLS_AT_ONCE).try_collect().await?;
     let holders = Arc::new(holders);
