@@ -51,10 +51,12 @@ use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
+#[cfg(test)]
+pub(crate) use self::renewals::PROMPT_GAP;
 pub(crate) use self::{
     acknowledged::Acknowledged,
     pauses::Pauses,
-    renewals::{PROMPT_GAP, Urgency, WINDOW_MS_MAX},
+    renewals::{Urgency, WINDOW_MS_MAX},
 };
 pub use self::{
     clock::wall_ms, consensus_slot::ConsensusSlot, errors::WriteError, group::Replies, interest::Interest,
