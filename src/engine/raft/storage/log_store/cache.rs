@@ -50,7 +50,7 @@ impl Cache {
     /// Adds the next entry.
     pub fn push(&mut self, entry: LogEntry) {
         let (now, index) = (Instant::now(), entry.log_id.index);
-        // A former leader's last entries are applied only now, so they don't age while nobody leads.
+        // A former leader's last entries are still needed, so they don't age while nobody leads.
         if self.entries.back().is_some_and(|last| last.log_id.leader_id != entry.log_id.leader_id) {
             self.noted = Some((now, index));
         } else if self.noted.is_none_or(|(noted, _)| now.duration_since(noted) >= AGE) {
