@@ -294,7 +294,8 @@ async fn a_node_that_waits_to_be_added_founds_no_cluster() {
 
 #[tokio::test]
 async fn a_node_that_waits_to_be_added_is_promoted_at_once() {
-    let mut cluster = TestCluster::start(1).await;
+    // The leader waits two election timeouts for the learner, which must sync a snapshot first.
+    let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
     until("the node to answer", async || cluster.raw(new).status().await).await;
