@@ -59,9 +59,10 @@ def main() -> None:
     parser.add_argument("--times", type=int, default=1)
     parser.add_argument("--beside")
     options = parser.parse_args()
-    hiccups = [name for name in HICCUPS if options.only.lower() in name.lower()]
+    known = strain.STRAINS if options.part == "strain" else HICCUPS
+    hiccups = [name for name in known if options.only.lower() in name.lower()]
     if not hiccups or not {*options.systems} <= {"ringfence", "etcd", "zookeeper"}:
-        parser.error(f"the systems are ringfence, etcd and zookeeper; the hiccups {[*HICCUPS]}")
+        parser.error(f"the systems are ringfence, etcd and zookeeper; the hiccups {[*known]}")
     if output("ip", "link", "show", "up").strip():
         parser.error("this program changes the firewall, so it needs a new network namespace")
     output("ip", "link", "set", "lo", "up", "mtu", "1500")
@@ -79,7 +80,7 @@ def main() -> None:
             if failures and not options.beside:
                 raise Failed("a call at a member of the majority failed")
     elif options.part == "strain":
-        for name in strain.STRAINS:
+        for name in hiccups:
             with configured("ringfence") as cluster:
                 strain.measure(cluster, name, options.times)
     else:

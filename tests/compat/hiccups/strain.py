@@ -12,7 +12,7 @@ from threading import Event
 from benchmark.systems.setting import Setting
 from clusters import Cluster, firewall
 from elections import Writer
-from testbed import port_of, reserve_port
+from testbed import free_ports, port_of
 
 BUSY_LOOPS_PER_CPU = 16
 
@@ -39,7 +39,7 @@ def starved(cluster: Cluster) -> Iterator[None]:
 @contextmanager
 def far_apart(cluster: Cluster) -> Iterator[None]:
     servers = cluster.servers
-    spare = [reserve_port(cluster.cleanups) for _ in servers.all]
+    spare = free_ports(len(servers.all))
     with Setting("far", round_trip_ms=300).links([*map(port_of, servers.peers)], spare) as ports:
         servers.peer_addresses = [f"127.0.0.1:{port}" for port in ports]
         cluster.start()
