@@ -17,7 +17,7 @@ pub struct RenewalStream {
     pace: Arc<Mutex<Pace>>,
 }
 
-/// What a stream's messages have shown so far.
+/// A stream's state, from which the next message gets its urgency.
 #[derive(Clone, Copy)]
 enum Pace {
     New,

@@ -42,7 +42,7 @@ impl Cache {
         self.bytes
     }
 
-    /// What remains of the entries before the cached ones.
+    /// Returns the placements of the entries that have left the cache.
     pub fn evicted(&self) -> &Placements {
         &self.evicted
     }
