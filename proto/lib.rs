@@ -11,19 +11,29 @@ pub mod claims;
 pub mod frames;
 pub mod problems;
 
+/// Includes a file that `scripts/protobuf` wrote, for the real network or the simulated one.
+macro_rules! generated {
+    ($file:literal) => {
+        #[cfg(not(madsim))]
+        include!(concat!("generated/", $file));
+        #[cfg(madsim)]
+        include!(concat!("generated/sim/", $file));
+    };
+}
+
 #[allow(missing_docs, clippy::all, reason = "generated; the documentation is in the .proto files")]
 mod ringfence {
     pub mod v1 {
-        tonic::include_proto!("ringfence.v1");
+        generated!("ringfence.v1.rs");
     }
     pub mod storage {
         pub mod v1 {
-            tonic::include_proto!("ringfence.storage.v1");
+            generated!("ringfence.storage.v1.rs");
         }
     }
     pub mod peer {
         pub mod v1 {
-            tonic::include_proto!("ringfence.peer.v1");
+            generated!("ringfence.peer.v1.rs");
         }
     }
 }
@@ -33,7 +43,7 @@ pub use ringfence::storage::v1 as storage;
 pub use ringfence::v1;
 
 /// All descriptors, for gRPC reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// The domain in every `google.rpc.ErrorInfo`.
 pub const ERROR_DOMAIN: &str = "ringfence.v1";

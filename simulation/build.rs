@@ -5,18 +5,13 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     use std::{env, fs, path::Path};
 
-    const PROTO: &str = "../proto";
-    println!("cargo::rerun-if-changed={PROTO}/ringfence/v1");
-    // With `--target`, cargo compiles this script without the target's flags.
-    if env::var_os("CARGO_CFG_MADSIM").is_none() {
-        return Ok(());
-    }
-    let files = fs::read_dir(Path::new(PROTO).join("ringfence/v1"))?;
-    let files = files.map(|file| Ok(Path::new("ringfence/v1").join(file?.file_name())));
-    let mut files = files.collect::<std::io::Result<Vec<_>>>()?;
-    files.sort();
+    use prost::Message;
+
+    const DESCRIPTORS: &str = "../proto/generated/descriptors.bin";
+    println!("cargo::rerun-if-changed={DESCRIPTORS}");
+    let files = prost_types::FileDescriptorSet::decode(fs::read(DESCRIPTORS)?.as_slice())?.file;
     let mut lines = String::new();
-    for file in protox::compile(files, [PROTO])?.file {
+    for file in files.iter().filter(|file| file.package() == "ringfence.v1") {
         for service in &file.service {
             for method in &service.method {
                 let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());

@@ -97,6 +97,7 @@ STEPS = [
                  verify("versus", NATIVE, "versus", after="install")),
     verify("programs", TOOLS, "same_features"),
     verify("model", TOOLS, "tests/model/run lint"),
+    verify("protobuf", TOOLS, "scripts/protobuf check"),
     verify("page", TOOLS, "scripts/page check"),
     verify("release", TOOLS, "scripts/release check"),
     verify("released-apis", TOOLS, f"{RELEASED} proto python node go java"),

@@ -29,7 +29,7 @@ pub fn root() -> PathBuf {
     lint.ancestors().nth(2).expect("this crate is in the repository's `tests`").to_owned()
 }
 
-/// All Rust files, in order of their paths.
+/// All Rust files but the generated ones, in order of their paths.
 pub fn sources() -> Vec<Source> {
     files_ending_with(".rs")
 }
@@ -62,7 +62,7 @@ fn gather(directory: &Path, path: &str, end: &str, found: &mut Vec<Source>) {
         let file = directory.join(&name);
         let path = format!("{path}/{name}");
         if file.is_dir() {
-            if name != "target" {
+            if name != "target" && name != "generated" {
                 gather(&file, &path, end, found);
             }
         } else if name.ends_with(end) {

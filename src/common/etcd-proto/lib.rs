@@ -4,24 +4,34 @@
 
 /// The encoded file descriptors of all these packages.
 #[cfg(not(madsim))]
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
+
+/// Includes a file that `scripts/protobuf` wrote, for the real network or the simulated one.
+macro_rules! generated {
+    ($file:literal) => {
+        #[cfg(not(madsim))]
+        include!(concat!("generated/", $file));
+        #[cfg(madsim)]
+        include!(concat!("generated/sim/", $file));
+    };
+}
 
 pub mod authpb {
-    tonic::include_proto!("authpb");
+    generated!("authpb.rs");
 }
 
 pub mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
+    generated!("etcdserverpb.rs");
 }
 
 pub mod mvccpb {
-    tonic::include_proto!("mvccpb");
+    generated!("mvccpb.rs");
 }
 
 pub mod v3electionpb {
-    tonic::include_proto!("v3electionpb");
+    generated!("v3electionpb.rs");
 }
 
 pub mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
+    generated!("v3lockpb.rs");
 }

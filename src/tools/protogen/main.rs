@@ -1,0 +1,65 @@
+//! `protogen SOURCES OUT` compiles the .proto files below the directory `SOURCES`, without a protoc
+//! binary. `OUT` gets one file for each package, the same for the simulated network in `sim`, and
+//! the descriptors.
+
+use std::{
+    env,
+    error::Error,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use prost::Message;
+
+/// Methods that came after their service's first release, each with its package's file.
+const OPTIONAL_METHODS: [(&str, &str); 3] =
+    [("ringfence.v1.rs", "hold"), ("ringfence.v1.rs", "list_keys"), ("ringfence.peer.v1.rs", "find_holds")];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let arguments: Vec<PathBuf> = env::args_os().skip(1).map(PathBuf::from).collect();
+    let [sources, out] = arguments.as_slice() else {
+        return Err("usage: protogen SOURCES OUT".into());
+    };
+    let descriptors = out.join("descriptors.bin");
+    fs::create_dir_all(out)?;
+    fs::write(&descriptors, protox::compile(proto_files(sources)?, [sources])?.encode_to_vec())?;
+    // tonic reads the descriptors, and no .proto file.
+    tonic_build::configure()
+        .out_dir(out)
+        .bytes(["."])
+        .file_descriptor_set_path(&descriptors)
+        .emit_rerun_if_changed(false)
+        .skip_protoc_run()
+        .compile_protos(&["unused.proto"], &["."])?;
+    for (file, method) in OPTIONAL_METHODS {
+        let path = out.join(file);
+        if path.exists() {
+            let code = with_default_body(&fs::read_to_string(&path)?, method);
+            fs::write(path, code.ok_or(format!("no server trait has `{method}`"))?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sorts the files, so that the output is the same on every machine.
+fn proto_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(proto_files(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "proto") {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Makes a method of a server trait optional, so that earlier implementations still compile.
+/// tonic's own option for that would change the streaming methods' types.
+fn with_default_body(code: &str, method: &str) -> Option<String> {
+    let declaration = code.find(&format!("  async fn {method}("))?;
+    let (before, after) = code.split_at(declaration + code[declaration..].find(';')?);
+    Some(format!("{before} {{ drop(request); Err(tonic::Status::unimplemented({method:?})) }}{}", &after[1..]))
+}
