@@ -7,14 +7,13 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 from threading import Event
 
 from benchmark.systems.setting import Setting
 from clusters import Cluster, firewall
 from elections import Writer
 from testbed import free_ports, port_of
-
-BUSY_LOOPS_PER_CPU = 16
 
 
 @contextmanager
@@ -26,12 +25,12 @@ def losing_packets(cluster: Cluster) -> Iterator[None]:
 
 
 @contextmanager
-def starved(cluster: Cluster) -> Iterator[None]:
+def starved(loops_per_cpu: int, cluster: Cluster) -> Iterator[None]:
     cluster.start()
     # Each loop ends by itself when this program is gone.
     loop = f"while kill -0 {os.getpid()}; do :; done"
     with ExitStack() as cleanups:
-        for _ in range(BUSY_LOOPS_PER_CPU * len(os.sched_getaffinity(0))):
+        for _ in range(loops_per_cpu * len(os.sched_getaffinity(0))):
             cleanups.callback(cleanups.enter_context(subprocess.Popen(["sh", "-c", loop])).kill)
         yield
 
@@ -49,7 +48,8 @@ def far_apart(cluster: Cluster) -> Iterator[None]:
 # Each of these starts the cluster.
 STRAINS: dict[str, Callable[[Cluster], AbstractContextManager[None]]] = {
     "2 % of the packets are lost": losing_packets,
-    f"{BUSY_LOOPS_PER_CPU} busy loops on each CPU": starved,
+    "16 busy loops on each CPU": partial(starved, 16),
+    "64 busy loops on each CPU": partial(starved, 64),
     "A round trip of 300 ms": far_apart,
 }
 
