@@ -1,4 +1,4 @@
-"""`scripts/bench --publish`: measures everything on the published page, in about 25 minutes.
+"""`scripts/bench --publish`: measures everything on the published page, in about 40 minutes.
 
 The run saves its results after each part. A part that fails is listed on the page, and `--resume`
 measures it again.
