@@ -1,6 +1,6 @@
-//! `protogen SOURCES OUT` compiles the .proto files below the directory `SOURCES`, without a protoc
-//! binary. `OUT` gets one file for each package, the same for the simulated network in `sim`, and
-//! the descriptors.
+//! `protogen SOURCES OUT [PACKAGE:METHOD…]` compiles the .proto files below the directory
+//! `SOURCES`, without a protoc binary. `OUT` gets one file for each package, the same for the
+//! simulated network in `sim`, and the descriptors. A server needn't implement the named methods.
 
 use std::{
     env,
@@ -11,15 +11,14 @@ use std::{
 
 use prost::Message;
 
-/// Methods that came after their service's first release, each with its package's file.
-const OPTIONAL_METHODS: [(&str, &str); 3] =
-    [("ringfence.v1.rs", "hold"), ("ringfence.v1.rs", "list_keys"), ("ringfence.peer.v1.rs", "find_holds")];
+const USAGE: &str = "usage: protogen SOURCES OUT [PACKAGE:METHOD…]";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let arguments: Vec<PathBuf> = env::args_os().skip(1).map(PathBuf::from).collect();
-    let [sources, out] = arguments.as_slice() else {
-        return Err("usage: protogen SOURCES OUT".into());
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let [sources, out, optional_methods @ ..] = arguments.as_slice() else {
+        return Err(USAGE.into());
     };
+    let (sources, out) = (Path::new(sources), Path::new(out));
     let descriptors = out.join("descriptors.bin");
     fs::create_dir_all(out)?;
     fs::write(&descriptors, protox::compile(proto_files(sources)?, [sources])?.encode_to_vec())?;
@@ -31,12 +30,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;
-    for (file, method) in OPTIONAL_METHODS {
-        let path = out.join(file);
-        if path.exists() {
-            let code = with_default_body(&fs::read_to_string(&path)?, method);
-            fs::write(path, code.ok_or(format!("no server trait has `{method}`"))?)?;
-        }
+    for name in optional_methods {
+        let (package, method) = name.split_once(':').ok_or(USAGE)?;
+        let path = out.join(format!("{package}.rs"));
+        let code = fs::read_to_string(&path).map_err(|error| format!("can't read the package {package}: {error}"))?;
+        fs::write(path, with_default_body(&code, method).ok_or(format!("no server trait has `{method}`"))?)?;
     }
     Ok(())
 }
