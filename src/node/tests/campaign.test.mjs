@@ -10,6 +10,7 @@ import { TestServer } from "ringfence/testing";
 
 // Longer than the tests may take, so no term ends by itself.
 const ttl = 1_800_000;
+const cwd = new URL(".", import.meta.url);
 let server, client;
 beforeEach(async () => {
   server = await TestServer.start();
@@ -109,7 +110,7 @@ test("a grant that a blocked event loop never takes goes to the next waiter", as
   const released = holder.release();
   const rival = `const { Client } = require("ringfence");
     new Client({ endpoints: "${server.endpoint}" }).withLock("job", () => {});`;
-  execFileSync(process.execPath, ["-e", rival], { timeout: 120_000 });
+  execFileSync(process.execPath, ["-e", rival], { cwd, timeout: 120_000 });
   await released;
   await waiter;
 });
