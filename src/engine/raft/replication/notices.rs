@@ -1,7 +1,7 @@
 //! Tells a distant follower how far the leader's log is durable, if the two are a majority.
 //!
-//! With such a *notice*, the follower [commits](crate::peer_port::early_commit) an entry one round
-//! trip before the leader could tell it to. docs/raft.md says why that is safe.
+//! With such a *notice*, the follower commits an entry one round trip before the leader could tell
+//! it to; see `peer_port/early_commit.rs`. docs/raft.md says why that is safe.
 //!
 //! A notice is an empty request on the replication stream that names the durable entry. So it
 //! follows that entry, and a member of an earlier version answers it like any other request.

@@ -123,7 +123,7 @@ impl Candidate {
     ///
     /// - At a loss, the campaign drops the work, and goes on.
     /// - At a hand-over or the shutdown, the term's `sleep`, `check` and `stopping` report
-    ///   [`Error::HandedOver`](crate::Error::HandedOver). The work can still write for its
+    ///   [`Error::HandedOver`]. The work can still write for its
     ///   [grace](Candidate::grace), and is then dropped.
     /// - When the work returns `Ok`, or fails with an outage or a loss, the candidate resigns, and
     ///   campaigns again after a pause. Failures in a row raise that from 0.5 s to 5 s.
