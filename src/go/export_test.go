@@ -10,6 +10,11 @@ func WithLookup(lookup func(context.Context, string) ([]string, error)) Option {
 	return func(s *settings) { s.lookupHost = lookup }
 }
 
+// WithDefaultTimeout is like WithTimeout, but the timeout waits for transfers, as the default does.
+func WithDefaultTimeout(timeout time.Duration) Option {
+	return func(s *settings) { s.timeout, s.isTimeoutFirm = timeout, false }
+}
+
 // Expire does to a lease what a long pause does, before any timer has noticed.
 func (l *Lock) Expire() {
 	s := l.claim.session

@@ -132,8 +132,22 @@ func (kv KV) Delete(ctx context.Context, key string) (bool, error) {
 }
 
 func (kv KV) write(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, error) {
-	ctx, cancel := kv.request(ctx)
+	request, cancel := kv.request(ctx)
 	defer cancel()
+	reply, err := kv.send(request, then)
+	return reply, withCallersError(ctx, err)
+}
+
+// withCallersError lets an unknown outcome match the error of the caller's context. The request's
+// context won't do: a loss or a timeout cancels it too, which a program would take for a clean stop.
+func withCallersError(caller context.Context, err error) error {
+	if errors.Is(err, ErrUnknownOutcome) && !errors.Is(err, caller.Err()) {
+		return errors.Join(err, caller.Err())
+	}
+	return err
+}
+
+func (kv KV) send(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, error) {
 	if lock := kv.fence; lock != nil {
 		holds := &pb.Compare{Key: []byte(lock.Name()), Target: &pb.Compare_Holds{Holds: lock.Token()}}
 		reply, err := lock.claim.session.write(ctx, &pb.TxnRequest{Compare: []*pb.Compare{holds}, Then: then})
@@ -178,11 +192,15 @@ func (s *session) write(ctx context.Context, request *pb.TxnRequest) (*pb.TxnRes
 	if isSessionGone(err) {
 		s.end(errSessionEnded)
 	}
-	if mayBeDone {
-		// Wrapping err would promise that nothing has changed.
-		return nil, errors.Join(fmt.Errorf("%w: %v", ErrUnknownOutcome, err), ctx.Err())
+	if !mayBeDone {
+		return nil, err
 	}
-	return nil, err
+	// Wrapping err would promise that nothing has changed.
+	unknown := fmt.Errorf("%w: %v", ErrUnknownOutcome, err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, errors.Join(unknown, context.DeadlineExceeded)
+	}
+	return nil, unknown
 }
 
 func (c *Client) writerSession(ctx context.Context) (writer *session, err error) {

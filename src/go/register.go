@@ -32,11 +32,11 @@ func (c *Client) Register(ctx context.Context, key string, value []byte, ttl tim
 		return nil, err
 	}
 	r := &Registration{client: c, key: key, value: bytes.Clone(value), ttl: ttl, removed: make(chan struct{})}
-	ctx, cancel := c.transfer(ctx)
+	request, cancel := c.transfer(ctx)
 	defer cancel()
-	if err := r.write(ctx); err != nil {
+	if err := r.write(request); err != nil {
 		c.users.Done()
-		return nil, err
+		return nil, withCallersError(ctx, err)
 	}
 	life, stop := context.WithCancel(c.open)
 	r.stop = stop
