@@ -132,6 +132,9 @@ def copies(trial: Trial) -> str:
     place = trial.volume.path
     # Each program gets a file of its own, so that none profits from another's look at the disk.
     files = {"inspected": saved, "restored": saved, f"data0/snapshots/{'9' * 20}.snapshot": newest}
+    # A failing disk may refuse a new name, and a missing file would prove nothing.
+    for name in files:
+        same(f"{name} was created", trial.volume.write(name, b""), True)
     trial.volume.trim()
     trial.volume.fail()
     for name, content in files.items():
