@@ -18,10 +18,10 @@ use super::{
 };
 use crate::storage::snapshots::files::reload;
 
-/// Returns a file's length; `None` if it doesn't exist.
-fn length(file: &Path) -> io::Result<Option<u64>> {
+/// Returns `None` only if the file doesn't exist. `Path::is_file` would also hide the disk's errors.
+fn look_up(file: &Path) -> io::Result<Option<fs::Metadata>> {
     match fs::metadata(file) {
-        Ok(found) => Ok(Some(found.len())),
+        Ok(found) => Ok(Some(found)),
         Err(error) if is_gone(&error) => Ok(None),
         Err(error) => Err(error),
     }
@@ -34,7 +34,7 @@ fn is_gone(error: &io::Error) -> bool {
 /// Checks that a file exists and has at least `bytes_min` bytes. `proof` goes into the error
 /// message, and says why the file should exist.
 fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
-    let state = match length(&file)? {
+    let state = match look_up(&file)?.map(|found| found.len()) {
         Some(bytes) if bytes >= bytes_min => return Ok(()),
         Some(0) => "is empty",
         Some(_) => "is cut short",
@@ -51,7 +51,7 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
 /// A [`Flaw`] that names the missing or emptied file, or an I/O error from the disk.
 pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     const OTHERS: &str = "other files of the log exist";
-    let exists = |file: &Path| length(file).map(|length| length.is_some());
+    let exists = |file: &Path| look_up(file).map(|found| found.is_some());
     let proof = proof.or(exists(&beside(database, sync_marker::SUFFIX))?.then_some(OTHERS));
     let parts = [database.join("db"), database.join("conf")];
     if proof.is_some() || exists(&beside(database, tail::SUFFIX))? || exists(&parts[0])? || exists(&parts[1])? {
@@ -67,12 +67,17 @@ pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
 /// [Reloads](reload) each of this log's files that exists.
 pub fn reload_all(database: &Path) -> io::Result<()> {
     let mut files = vec![beside(database, sync_marker::SUFFIX), beside(database, tail::SUFFIX)];
-    if database.is_dir() {
+    if look_up(database)?.is_some_and(|found| found.is_dir()) {
         for entry in fs::read_dir(database)? {
             files.push(entry?.path());
         }
     }
-    files.iter().filter(|file| file.is_file()).try_for_each(|file| reload(file))
+    for file in &files {
+        if look_up(file)?.is_some_and(|found| found.is_file()) {
+            reload(file)?;
+        }
+    }
+    Ok(())
 }
 
 /// The device and inode numbers of the files that a running engine has open. The engine uses them
@@ -105,5 +110,21 @@ impl OpenFiles {
             return Err(Flaw::new(file, what));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A link to itself fails each look-up, as a file on a failed disk does.
+    #[test]
+    fn a_file_that_cant_be_looked_up_fails_the_reload() {
+        let home = tempfile::tempdir().unwrap();
+        let database = home.path().join("log");
+        reload_all(&database).unwrap();
+        let marker = beside(&database, sync_marker::SUFFIX);
+        std::os::unix::fs::symlink(&marker, &marker).unwrap();
+        reload_all(&database).unwrap_err();
     }
 }

@@ -42,9 +42,17 @@ pub fn make(path: &Path) -> io::Result<()> {
 pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     let missing = path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
     let missing: Vec<PathBuf> = missing.map(Path::to_owned).collect();
-    fs::create_dir_all(path)?;
+    create_all(path)?;
     missing.iter().rev().try_for_each(|made| give_to_owner(made))?;
     Ok(missing)
+}
+
+/// Like [`fs::create_dir_all`], which reports "File exists" for a directory that the disk can't read.
+pub fn create_all(path: &Path) -> io::Result<()> {
+    match fs::create_dir_all(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::metadata(path).and(Err(error)),
+        created => created,
+    }
 }
 
 /// Syncs the parent of a directory and all further ancestors, so that the directory's path is
@@ -181,5 +189,14 @@ mod tests {
         fs::write(directory.path().join("log.tail"), "").unwrap();
         fs::write(directory.path().join("thesis"), "").unwrap();
         assert_eq!(contents(directory.path()).unwrap(), (vec!["log.tail"], Some("thesis".to_owned())));
+    }
+
+    /// A link to itself fails each look-up, as a directory on a failed disk does.
+    #[test]
+    fn a_directory_that_cant_be_looked_up_gives_that_error() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("data");
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert_eq!(Errno::from_io_error(&make(&path).unwrap_err()), Some(Errno::LOOP));
     }
 }

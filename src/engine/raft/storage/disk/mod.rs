@@ -85,7 +85,7 @@ pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Prog
         DataPlace::Directory(path) => {
             directory::make(path).map_err(at)?;
             let lock = lock(path)?;
-            if path.join(directory::RESTORING).exists() {
+            if path.join(directory::RESTORING).try_exists().map_err(at)? {
                 return Err(StartError::HalfRestored { path: path.clone() });
             }
             verdict::expect_files(path).map_err(in_log)?;

@@ -10,7 +10,7 @@ use ringfence_machine::page_cache;
 
 use crate::storage::{
     backends::rules::{Rule, kept},
-    disk::directory::give_to_owner,
+    disk::directory::{create_all, give_to_owner},
 };
 
 /// The number of unsynced bytes after which a file is synced.
@@ -70,7 +70,7 @@ pub struct RealFiles {
 impl RealFiles {
     /// Creates the directory if it doesn't exist. Its parent must exist.
     pub fn open(directory: &Path) -> io::Result<Self> {
-        fs::create_dir_all(directory)?;
+        create_all(directory)?;
         sync_parent(directory)?;
         // An earlier process may have ended between a rename and its sync.
         File::open(directory)?.sync_all()?;
