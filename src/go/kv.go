@@ -139,7 +139,7 @@ func (kv KV) write(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, erro
 }
 
 // withCallersError lets an unknown outcome match the error of the caller's context. The request's
-// context won't do: a loss or a timeout cancels it too, which a program would take for a clean stop.
+// context won't do: a loss or a timeout cancels it too, which would look like a clean stop.
 func withCallersError(caller context.Context, err error) error {
 	if errors.Is(err, ErrUnknownOutcome) && !errors.Is(err, caller.Err()) {
 		return errors.Join(err, caller.Err())

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::storage::snapshots::files::reload;
 
-/// Returns `None` only if the file doesn't exist. `Path::is_file` would also hide the disk's errors.
+/// Returns `None` only if the file doesn't exist. `Path::is_file` hides the disk's errors too.
 fn look_up(file: &Path) -> io::Result<Option<fs::Metadata>> {
     match fs::metadata(file) {
         Ok(found) => Ok(Some(found)),

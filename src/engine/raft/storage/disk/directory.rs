@@ -47,7 +47,7 @@ pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(missing)
 }
 
-/// Like [`fs::create_dir_all`], which reports "File exists" for a directory that the disk can't read.
+/// Like [`fs::create_dir_all`], but doesn't report a failed look-up as "File exists".
 pub fn create_all(path: &Path) -> io::Result<()> {
     match fs::create_dir_all(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::metadata(path).and(Err(error)),
