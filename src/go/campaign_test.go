@@ -81,6 +81,19 @@ func TestAFailedLastSaveReachesTheCaller(t *testing.T) {
 	is(t, err, os.ErrPermission)
 }
 
+// A database's driver reports an ended context as context.Canceled, and drops its cause.
+func TestALossThatLooksCancelledIsNotTheSignalsStop(t *testing.T) {
+	signal := errors.New("a signal")
+	ctx, stop := context.WithCancelCause(t.Context())
+	err := ringfencetest.Start(t).Client().Election("boss").Lead(ctx, "me", func(_ context.Context, term *ringfence.Lock) error {
+		stop(signal)
+		term.Expire()
+		return term.Context().Err()
+	}, long)
+	is(t, err, ringfence.ErrLockLost)
+	equal(t, errors.Is(err, signal), false)
+}
+
 func TestAWaiterThatHangsLosesTheLockThatItWasGranted(t *testing.T) {
 	server, hangs, wakes := ringfencetest.Start(t), make(chan bool), make(chan bool)
 	// The waiter is in the queue when it writes this warning.

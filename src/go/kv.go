@@ -138,10 +138,11 @@ func (kv KV) write(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, erro
 	return reply, withCallersError(ctx, err)
 }
 
-// withCallersError lets an unknown outcome match the error of the caller's context. The request's
-// context won't do: a loss or a timeout cancels it too, which would look like a clean stop.
+// withCallersError lets an unknown outcome match the error of a context that the caller has ended.
+// A loss or a timeout cancels contexts too, but must not look like a clean stop.
 func withCallersError(caller context.Context, err error) error {
-	if errors.Is(err, ErrUnknownOutcome) && !errors.Is(err, caller.Err()) {
+	isLoss := errors.Is(context.Cause(caller), ErrLockLost)
+	if errors.Is(err, ErrUnknownOutcome) && !isLoss && !errors.Is(err, caller.Err()) {
 		return errors.Join(err, caller.Err())
 	}
 	return err

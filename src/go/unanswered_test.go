@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,24 +74,27 @@ func trappedClient(t *testing.T, sprung func(), options ...ringfence.Option) *ri
 }
 
 func TestALossDuringTheLastSaveIsNoCleanStop(t *testing.T) {
-	saving := make(chan *ringfence.Lock, 1)
-	client := trappedClient(t, func() {
-		select {
-		case term := <-saving:
-			term.Expire()
-			term.Held()
-		default:
-		}
-	})
-	ctx, stop := context.WithCancel(t.Context())
-	err := client.Election("boss").Lead(ctx, "me", func(ctx context.Context, term *ringfence.Lock) error {
-		stop()
-		saving <- term
-		return errorOf(term.KV().Put(context.WithoutCancel(ctx), unansweredKey, nil))
-	}, long)
-	is(t, err, ringfence.ErrUnknownOutcome)
-	is(t, err, ringfence.ErrLockLost)
-	equal(t, errors.Is(err, context.Canceled), false)
+	for name, outlast := range map[string]func(context.Context, *ringfence.Lock) context.Context{
+		"WithoutCancel": func(ctx context.Context, _ *ringfence.Lock) context.Context { return context.WithoutCancel(ctx) },
+		"the term's":    func(_ context.Context, term *ringfence.Lock) context.Context { return term.Context() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var saving atomic.Pointer[ringfence.Lock]
+			client := trappedClient(t, func() {
+				saving.Load().Expire()
+				saving.Load().Held()
+			})
+			ctx, stop := context.WithCancel(t.Context())
+			err := client.Election("boss").Lead(ctx, "me", func(ctx context.Context, term *ringfence.Lock) error {
+				stop()
+				saving.Store(term)
+				return errorOf(term.KV().Put(outlast(ctx, term), unansweredKey, nil))
+			}, long)
+			is(t, err, ringfence.ErrUnknownOutcome)
+			is(t, err, ringfence.ErrLockLost)
+			equal(t, errors.Is(err, context.Canceled), false)
+		})
+	}
 }
 
 func TestAnUnknownOutcomeMatchesTheCallersCancellation(t *testing.T) {
