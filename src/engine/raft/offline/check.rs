@@ -283,7 +283,8 @@ fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, C
     let place = directory.join("snapshots");
     let at = |error| CheckError::of(&place, error);
     let mut names = Vec::new();
-    if place.is_dir() {
+    // A server refuses anything else of this name, such as a link to a missing volume.
+    if place.symlink_metadata().is_ok() {
         for entry in fs::read_dir(&place).map_err(at)? {
             names.extend(entry.map_err(at)?.file_name().into_string().ok().filter(|name| name.ends_with(SUFFIX)));
         }

@@ -242,6 +242,18 @@ async fn a_member_whose_directory_is_deleted_stops() {
     stop_all(nodes).await;
 }
 
+#[test]
+fn the_server_and_the_check_name_a_link_to_missing_snapshots() {
+    let (directory, copies) = (scratch(), scratch());
+    let link = directory.path().join("snapshots");
+    std::os::unix::fs::symlink(directory.path().join(".unmounted"), &link).unwrap();
+    let Err(start) = open_disk(1, DataPlace::Directory(directory.path().into())) else { panic!("the server starts") };
+    let check = check::check(directory.path(), copies.path()).unwrap_err();
+    for message in [start.to_string(), check.to_string()] {
+        assert!(message.starts_with(&format!("{}: ", link.display())), "{message}");
+    }
+}
+
 fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(plan.disks.directory(id).join("snapshots")).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|file| file.to_string_lossy().ends_with(suffix)).collect()

@@ -94,7 +94,8 @@ pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Prog
                 misplaced::expect_none(path, !settings.joins)?;
             }
             let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));
-            let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
+            let snapshots = path.join("snapshots");
+            let files = RealFiles::open(&snapshots).map_err(|error| start_error(&snapshots, error))?;
             (engine.clone(), Arc::new(files), Some(Arc::new(lock)))
         }
         DataPlace::Memory(disk) => {
