@@ -9,7 +9,7 @@
 use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::hooks::Happening;
 
-use super::{Family, Fault, Ms, Of, Profile, Schedule, Timed, When, Whom, chance::Chance, intensity::Intensity};
+use super::{Family, Fault, Ms, Profile, Schedule, Timed, When, Whom, chance::Chance, intensity::Intensity};
 use crate::history::Machine;
 
 /// The length of a long seed, in seconds.
@@ -92,9 +92,6 @@ impl Schedule {
         if matches!(profile, Profile::ZooKeeper | Profile::Redis | Profile::Sets) {
             schedule.dying_leaders(&mut faults);
         }
-        if profile == Profile::Sets {
-            schedule.lost_requeues(&mut faults);
-        }
         for family in Family::AT_RANDOM {
             schedule.family(family, &mut faults);
         }
@@ -176,14 +173,6 @@ impl Schedule {
             let down_ms = Ms(chance.log_uniform(100, 3000));
             faults.push((When::At(at), Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms }));
         }
-    }
-
-    /// Drops some messages between servers for a third of the run. The goal is that a member
-    /// proposes to requeue the claims of a lock set, and doesn't learn the outcome. Killing leaders
-    /// rarely achieves that.
-    pub(super) fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
-        let at = Chance::new(self.seed, "lost requeues").between(0, self.millis() / 2);
-        faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 100, ms: Ms(self.millis() / 3) }));
     }
 
     /// Draws the faults of one family, if the seed enables that family.

@@ -38,8 +38,11 @@ const MOMENTS: &[Moment] = &[
     at(Happening::BurstBegun, 15, 3, state_is_full),
 ];
 
+/// Only the workers of the profile `sets` cause this moment.
+const REQUEUE: Moment = at(Happening::RequeueBegun, 12, 6, outcome_is_unknown);
+
 pub(super) fn happenings() -> impl Iterator<Item = Happening> {
-    MOMENTS.iter().map(|moment| moment.happening)
+    MOMENTS.iter().chain([&REQUEUE]).map(|moment| moment.happening)
 }
 
 impl Schedule {
@@ -58,10 +61,13 @@ impl Schedule {
 
     /// Picks some of the moments, and draws faults for them.
     pub(super) fn moments(&mut self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "moments");
+        if self.profile == Profile::Sets {
+            self.strike(&REQUEUE, &mut chance, faults);
+        }
         if !self.has_moments() {
             return;
         }
-        let mut chance = Chance::new(self.seed, "moments");
         if self.profile == Profile::Moments {
             // Take snapshots and purge the log often, so that a member that is disconnected for a
             // second or two needs a snapshot to catch up.
@@ -71,17 +77,27 @@ impl Schedule {
             let is_certain = self.profile == Profile::Moments && moment.happening == Happening::PartSent;
             // The faults of these moments often come to nothing.
             let is_elusive = matches!(moment.happening, Happening::WatchHeldUp | Happening::BurstBegun);
-            if !chance.percent(if is_elusive { 65 } else { 40 }) && !is_certain {
-                continue;
-            }
-            faults.extend(moment.cause.map(|cause| cause(&mut chance, self)));
-            for _ in 0..chance.between(1, self.occurrences(moment.strikes_max)) {
-                let nth = chance.between(1, self.occurrences(moment.occurrences));
-                let when = When::On { happening: moment.happening, nth, delay_ms: (moment.delay_ms)(&mut chance) };
-                faults.extend((moment.faults)(&mut chance, self).into_iter().map(|fault| (when, fault)));
+            if chance.percent(if is_elusive { 65 } else { 40 }) || is_certain {
+                self.strike(moment, &mut chance, faults);
             }
         }
     }
+
+    /// Draws faults for some occurrences of one moment.
+    fn strike(&self, moment: &Moment, chance: &mut Chance, faults: &mut Vec<(When, Fault)>) {
+        faults.extend(moment.cause.map(|cause| cause(chance, self)));
+        for _ in 0..chance.between(1, self.occurrences(moment.strikes_max)) {
+            let nth = chance.between(1, self.occurrences(moment.occurrences));
+            let when = When::On { happening: moment.happening, nth, delay_ms: (moment.delay_ms)(chance) };
+            faults.extend((moment.faults)(chance, self).into_iter().map(|fault| (when, fault)));
+        }
+    }
+}
+
+/// Cuts the member off until it gives up on its write. After a lost message or a dead leader, the
+/// member would learn the write's fate from the log.
+fn outcome_is_unknown(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    vec![Fault::Apart { whom: Whom::There, ms: Ms(chance.between(2500, 4000)) }]
 }
 
 /// Cuts the member off for long enough to miss entries that get purged, but not so long that its

@@ -138,9 +138,6 @@ impl Schedule {
         if chance.percent(30) {
             self.broken_answers(faults);
         }
-        if self.profile == Profile::Sets && chance.percent(50) {
-            self.lost_requeues(faults);
-        }
         self.everyday_faults(faults);
         self.lapses(faults);
         self.choppy_connections(faults);

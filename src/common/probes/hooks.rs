@@ -84,6 +84,8 @@ pub enum Happening {
     WriteForwarded,
     /// A caller began to wait for a lock on a member that doesn't lead.
     WaitBegun,
+    /// A member is about to move a caller's claims to the back of their queues.
+    RequeueBegun,
     /// A watch's reader pauses, so that events pile up.
     WatchHeldUp,
     /// A watch sent one part of a large revision, and is about to send the next.

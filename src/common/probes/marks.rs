@@ -137,6 +137,9 @@ pub const QUARANTINED: &str = "member was quarantined";
 /// one seed in two hundred reaches it. The tests of log reads cover the case.
 pub const PURGED_UNDER_READER: &str = "log was purged under a stream to a follower";
 
+/// Only the profile `sets` must reach this mark.
+pub const REQUEUE_UNKNOWN: &str = "requeue ended with an unknown outcome";
+
 // Kept schedules must reach these states, in which their bugs struck. Random seeds needn't.
 pub const MINORITY_LEADER_REFUSED: &str = "follower stayed with the majority against its leader's commits";
 pub const LEADER_REFUSED_BY_MAJORITY: &str = "leader was quarantined by refusals alone";

@@ -187,9 +187,15 @@ impl<'a> Wait<'a> {
         self.has_requeued = true;
         let level = self.service.member().replica.level();
         let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
+        #[cfg(madsim)]
+        ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::RequeueBegun);
         let replies = match self.send(requests).await {
             // The claims' tokens are unknown now. The client's retry finds them.
-            Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
+            Err(error) if error.may_be_done() => {
+                #[cfg(madsim)]
+                ringfence_probes::hit(ringfence_probes::marks::REQUEUE_UNKNOWN);
+                return Err(Leaving::CutOff.into());
+            }
             replies => replies?,
         };
         claimed(order::without_guard(replies), self.claims.len()).map_err(|error| match error {
