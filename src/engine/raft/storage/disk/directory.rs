@@ -47,10 +47,16 @@ pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(missing)
 }
 
-/// Like [`fs::create_dir_all`], but doesn't report a failed look-up as "File exists".
+/// Like [`fs::create_dir_all`], but doesn't report a failed look-up or a file as "File exists".
 pub fn create_all(path: &Path) -> io::Result<()> {
     match fs::create_dir_all(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::metadata(path).and(Err(error)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            if fs::metadata(path)?.is_dir() {
+                Ok(())
+            } else {
+                Err(Errno::NOTDIR.into())
+            }
+        }
         created => created,
     }
 }
@@ -198,5 +204,11 @@ mod tests {
         let path = home.path().join("data");
         std::os::unix::fs::symlink(&path, &path).unwrap();
         assert_eq!(Errno::from_io_error(&make(&path).unwrap_err()), Some(Errno::LOOP));
+    }
+
+    #[test]
+    fn a_plain_file_is_refused_as_no_directory() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert_eq!(make(file.path()).unwrap_err().kind(), ErrorKind::NotADirectory);
     }
 }
