@@ -15,7 +15,7 @@ use ringfence_proto::storage as pb;
 
 use crate::{
     StartError,
-    failure::is_disks_fault,
+    failure::{is_disks_fault, is_full},
     storage::{
         backends::{Flaw, Mark, disk::DiskEngine, layout},
         disk::{
@@ -143,8 +143,12 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
         return Ok(Examined { report: Report { refused: true, ..report }, log: None, lock });
     }
     report.copied_bytes = copy_log(directory, copies)?;
-    let log = verdict::expect_files(directory).and_then(|()| read_log(&copies.join("log"), &mut report));
-    let unreadable = check_snapshots(directory, &mut report)?;
+    let log = match unless_disk_fails(directory, verdict::expect_files(directory))? {
+        Ok(()) => unless_disk_fails(copies, read_log(&copies.join("log"), &mut report))?,
+        Err(missing) => Err(missing),
+    };
+    // The listing also shows a link to a missing volume, which a server refuses.
+    let unreadable = if own.contains(&"snapshots") { check_snapshots(directory, &mut report)? } else { Vec::new() };
     let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
     let verdict = match &log {
         Ok((_, identity, scan)) => {
@@ -174,6 +178,14 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
         }
     }
     Ok(Examined { report, log: log.ok().map(|(engine, ..)| engine), lock })
+}
+
+/// Ends the check if the disk of `place` fails or is full, which says nothing about the data.
+fn unless_disk_fails<T>(place: &Path, read: io::Result<T>) -> Result<io::Result<T>, CheckError> {
+    match read {
+        Err(error) if is_disks_fault(&error) || is_full(&error) => Err(CheckError::of(place, error)),
+        read => Ok(read),
+    }
 }
 
 /// Returns the names of the files and subdirectories that a member created in the directory.
@@ -227,24 +239,25 @@ fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
     layout::reload_all(&directory.join("log")).map_err(|error| CheckError::of(directory, error))?;
     let mut bytes = 0;
     for name in ["log", "log.tail", "log.synced"] {
-        let (from, to) = (directory.join(name), copies.join(name));
-        if from.is_dir() {
-            bytes += copy_all(&from, &to)?;
-        } else if from.exists() {
-            bytes += copy_file(&from, &to)?;
+        let from = directory.join(name);
+        if layout::exists(&from).map_err(|error| CheckError::of(&from, error))? {
+            bytes += copy_all(&from, &copies.join(name))?;
         }
     }
     Ok(bytes)
 }
 
+/// Copies a file, or a directory with its contents.
 fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
     let at = |error| CheckError::of(from, error);
+    if !fs::metadata(from).map_err(at)?.is_dir() {
+        return copy_file(from, to);
+    }
     fs::create_dir_all(to).map_err(at)?;
     let mut bytes = 0;
     for entry in fs::read_dir(from).map_err(at)? {
         let entry = entry.map_err(at)?;
-        let (path, copy) = (entry.path(), to.join(entry.file_name()));
-        bytes += if path.is_dir() { copy_all(&path, &copy)? } else { copy_file(&path, &copy)? };
+        bytes += copy_all(&entry.path(), &to.join(entry.file_name()))?;
     }
     Ok(bytes)
 }
@@ -283,11 +296,8 @@ fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, C
     let place = directory.join("snapshots");
     let at = |error| CheckError::of(&place, error);
     let mut names = Vec::new();
-    // A server refuses anything else of this name, such as a link to a missing volume.
-    if place.symlink_metadata().is_ok() {
-        for entry in fs::read_dir(&place).map_err(at)? {
-            names.extend(entry.map_err(at)?.file_name().into_string().ok().filter(|name| name.ends_with(SUFFIX)));
-        }
+    for entry in fs::read_dir(&place).map_err(at)? {
+        names.extend(entry.map_err(at)?.file_name().into_string().ok().filter(|name| name.ends_with(SUFFIX)));
     }
     names.sort();
     let mut damaged = Vec::new();

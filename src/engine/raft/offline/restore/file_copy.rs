@@ -47,7 +47,7 @@ impl FileCopy {
     pub fn open(source: &Path) -> Option<Self> {
         let log = Salvaged::read(&source.join("log")).ok()?;
         let identity: pb::Identity = record::open_mark(Mark::Identity, log.mark(Mark::Identity)?).ok()?;
-        if identity.format > disk::FORMAT || source.join(directory::RESTORING).exists() {
+        if identity.format > disk::FORMAT || source.join(directory::RESTORING).try_exists().ok()? {
             return None;
         }
         Some(Self { identity, is_torn: log.is_torn()?, log, snapshots: source.join("snapshots") })

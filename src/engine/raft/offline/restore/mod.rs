@@ -114,7 +114,7 @@ fn open(file: &Path) -> Result<File, RestoreError> {
 /// Reads the new cluster's initial state from the backup.
 fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Result<(Found, Origin), RestoreError> {
     let file = name(file);
-    let found = match input.metadata().is_ok_and(|found| found.is_dir()) {
+    let found = match input.metadata().map_err(|error| unreadable(file.clone(), error))?.is_dir() {
         true => survivor::read_directory(&file, directory)?,
         false => find(input, directory).map_err(|error| unreadable(file.clone(), error))?,
     };
@@ -189,7 +189,7 @@ impl<'a> Begun<'a> {
         let at = |error| StartError::Io { path: directory.to_owned(), error };
         let made = directory::create(directory).map_err(at)?;
         let marker = directory.join(directory::RESTORING);
-        let marked = !marker.exists();
+        let marked = !marker.try_exists().map_err(at)?;
         if marked {
             refuse_contents(directory, marked)?;
         }

@@ -27,6 +27,11 @@ fn look_up(file: &Path) -> io::Result<Option<fs::Metadata>> {
     }
 }
 
+/// Like [`Path::exists`], but returns the disk's errors.
+pub fn exists(file: &Path) -> io::Result<bool> {
+    Ok(look_up(file)?.is_some())
+}
+
 fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
@@ -51,7 +56,6 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
 /// A [`Flaw`] that names the missing or emptied file, or an I/O error from the disk.
 pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     const OTHERS: &str = "other files of the log exist";
-    let exists = |file: &Path| look_up(file).map(|found| found.is_some());
     let proof = proof.or(exists(&beside(database, sync_marker::SUFFIX))?.then_some(OTHERS));
     let parts = [database.join("db"), database.join("conf")];
     if proof.is_some() || exists(&beside(database, tail::SUFFIX))? || exists(&parts[0])? || exists(&parts[1])? {

@@ -44,6 +44,7 @@ use super::{
     Flaw, Mark, Write, beside,
     budget::Budget,
     chunks::{Joined, LENGTH_BYTES, key, parse_key},
+    layout::exists,
     rules::{Rule, kept},
 };
 use crate::{failure::is_full, storage::snapshots::files::sync_parent};
@@ -118,10 +119,10 @@ impl Database {
     /// # Panics
     /// sled panics at some kinds of damage.
     pub fn open(path: &Path) -> io::Result<Self> {
-        if kept(Rule::MadeAside) && !path.exists() {
+        if kept(Rule::MadeAside) && !exists(path)? {
             create(path, SEGMENT_BYTES)?;
         }
-        if kept(Rule::LeftoversDeleted) && path.exists() {
+        if kept(Rule::LeftoversDeleted) && exists(path)? {
             remove_half_written(path)?;
         }
         let db = open_with_retries(path)?;
@@ -448,11 +449,11 @@ fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
 /// Reads the segment size that a database was created with from its `conf` file. If that file were
 /// empty, sled itself wouldn't notice, and would accept any segment size.
 pub fn segment_bytes(path: &Path) -> io::Result<usize> {
-    if !path.join("db").exists() {
+    if !exists(&path.join("db"))? {
         return Ok(SEGMENT_BYTES);
     }
     let conf = path.join("conf");
-    let text = fs::read(&conf).unwrap_or_default();
+    let text = if exists(&conf)? { fs::read(&conf)? } else { Vec::new() };
     let text = String::from_utf8_lossy(&text);
     let size = text.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
     size.ok_or_else(|| Flaw::new(&conf, "it doesn't state the log's segment size").into())
@@ -472,7 +473,7 @@ fn config(path: &Path, segment_bytes: usize) -> sled::Config {
 /// the segment sizes of older releases.
 pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
     let other = beside(path, ".new");
-    if other.exists() {
+    if exists(&other)? {
         fs::remove_dir_all(&other)?;
     }
     {

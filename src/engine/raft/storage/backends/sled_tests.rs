@@ -1,6 +1,7 @@
 use std::{fs::File, ops::Range, path::Path};
 
 use bytes::Bytes;
+use rustix::io::Errno;
 
 use super::{CHUNK_BYTES_MAX, Database, SEGMENT_BYTES, SLICE_CHUNKS_MIN, create, open_with_retries};
 use crate::storage::backends::{Mark, Write};
@@ -185,4 +186,18 @@ fn the_digest_shows_a_change_that_the_database_has_lost() {
     database.marks.insert(Mark::Vote.name(), &record(1, 9)[..]).unwrap();
     drop(database);
     assert_ne!(open(directory.path()).digest, digest);
+}
+
+/// A link to itself fails each look-up, as a file on a failed disk does.
+#[test]
+fn a_file_that_cant_be_looked_up_is_neither_missing_nor_damaged() {
+    for name in ["log/conf", "log/db", "log"] {
+        let directory = tempfile::tempdir().unwrap();
+        drop(open(directory.path()));
+        let file = directory.path().join(name);
+        std::fs::rename(&file, directory.path().join("aside")).unwrap();
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        let Err(error) = Database::open(&directory.path().join("log")) else { panic!("{name} opens") };
+        assert_eq!(Errno::from_io_error(&error), Some(Errno::LOOP), "{name}: {error}");
+    }
 }

@@ -11,7 +11,7 @@ use ringfence_core::levels::{LEVEL_NEWEST, file_format};
 use ringfence_proto::storage as pb;
 
 use super::{
-    backends::{Flaw, LogEngine, Mark, disk::DiskEngine},
+    backends::{Flaw, LogEngine, Mark, disk::DiskEngine, layout},
     free_space::FreeSpace,
     growth::Growth,
     identity::{StoredIdentity, random_id},
@@ -90,7 +90,7 @@ pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Prog
             }
             verdict::expect_files(path).map_err(in_log)?;
             // Refuse before the log is created, so that the operator can move the files into place.
-            if !path.join("log").join("db").exists() {
+            if !layout::exists(&path.join("log").join("db")).map_err(at)? {
                 misplaced::expect_none(path, !settings.joins)?;
             }
             let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));

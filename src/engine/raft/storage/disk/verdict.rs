@@ -40,6 +40,7 @@ pub enum Verdict {
 /// A [`Flaw`] that names the missing file, or an I/O error from the disk.
 pub fn expect_files(directory: &Path) -> io::Result<()> {
     let mut has_snapshots = false;
+    // A start and a check list this folder again, and then report the error under its name.
     if let Ok(entries) = fs::read_dir(directory.join("snapshots")) {
         for entry in entries {
             has_snapshots |= entry?.file_name().to_string_lossy().ends_with(SUFFIX);
