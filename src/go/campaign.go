@@ -173,14 +173,13 @@ func resultAtStop(ctx context.Context, err, loss error) error {
 		return err
 	}
 	stop := cmp.Or(context.Cause(ctx), ErrClosed)
-	isCanceled := errors.Is(err, context.Canceled)
 	switch {
 	case err == nil || errors.Is(err, stop) || errors.Is(err, ErrClosed):
 		return stop
-	case isCanceled && ctx.Err() != nil && !errors.Is(loss, ErrClosed):
-		// The loss may have cancelled a save that ran under the term's context.
+	case ctx.Err() != nil && !errors.Is(loss, ErrClosed):
+		// The loss may have cancelled a save under the term's context, and a driver won't say so.
 		return withLoss(err, loss)
-	case isCanceled:
+	case errors.Is(err, context.Canceled):
 		return stop
 	case ctx.Err() == nil:
 		return errors.Join(stop, err)

@@ -94,6 +94,19 @@ func TestALossThatLooksCancelledIsNotTheSignalsStop(t *testing.T) {
 	equal(t, errors.Is(err, signal), false)
 }
 
+// lib/pq reports a cancelled statement in the database's words, which blame the user.
+func TestALossIsNamedBesideTheDriversOwnError(t *testing.T) {
+	canceled := errors.New("canceling statement due to user request")
+	ctx, stop := context.WithCancel(t.Context())
+	err := ringfencetest.Start(t).Client().Election("boss").Lead(ctx, "me", func(_ context.Context, term *ringfence.Lock) error {
+		stop()
+		term.Expire()
+		return canceled
+	}, long)
+	is(t, err, canceled)
+	is(t, err, ringfence.ErrLockLost)
+}
+
 func TestAWaiterThatHangsLosesTheLockThatItWasGranted(t *testing.T) {
 	server, hangs, wakes := ringfencetest.Start(t), make(chan bool), make(chan bool)
 	// The waiter is in the queue when it writes this warning.
