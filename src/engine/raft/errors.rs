@@ -23,6 +23,11 @@ pub enum StartError {
     #[error("{path} is in use by another process; stop it, or name another data directory", path = .path.display())]
     InUse { path: PathBuf },
     #[error(
+        "{link}: it links to {target}, which is missing; mount that volume, or remove the link if the volume is lost",
+        link = .link.display(), target = .target.display()
+    )]
+    DanglingLink { link: PathBuf, target: PathBuf },
+    #[error(
         "{path} holds the data of another cluster (id {found:016x}, and this node is configured for {expected:016x}); name \
          this cluster's data directory, or correct the cluster's name in the configuration", path = .path.display()
     )]

@@ -42,7 +42,7 @@ pub enum CheckError {
     #[error("{path} is not the data directory of a member: {what}; pass the directory that is set as data_dir", path = .path.display())]
     NotData { path: PathBuf, what: String },
     #[error(transparent)]
-    InUse(StartError),
+    Start(#[from] StartError),
     #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
     Denied(PathBuf),
     #[error("{path}: {error}; the disk has failed, so read the kernel's log", path = .path.display())]
@@ -142,12 +142,12 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
         report.damage.push(Damage { file: directory.join(directory::RESTORING), what, next });
         return Ok(Examined { report: Report { refused: true, ..report }, log: None, lock });
     }
+    disk::expect_link_targets(directory)?;
     report.copied_bytes = copy_log(directory, copies)?;
     let log = match unless_disk_fails(directory, verdict::expect_files(directory))? {
         Ok(()) => unless_disk_fails(copies, read_log(&copies.join("log"), &mut report))?,
         Err(missing) => Err(missing),
     };
-    // The listing also shows a link to a missing volume, which a server refuses.
     let unreadable = if own.contains(&"snapshots") { check_snapshots(directory, &mut report)? } else { Vec::new() };
     let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
     let verdict = match &log {
@@ -229,7 +229,7 @@ pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     };
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Err(CheckError::InUse(StartError::InUse { path: directory.to_owned() })),
+        Err(TryLockError::WouldBlock) => Err(StartError::InUse { path: directory.to_owned() }.into()),
         Err(TryLockError::Error(error)) => Err(CheckError::of(&path, error)),
     }
 }

@@ -243,14 +243,36 @@ async fn a_member_whose_directory_is_deleted_stops() {
 }
 
 #[test]
-fn the_server_and_the_check_name_a_link_to_missing_snapshots() {
+fn the_server_and_the_check_name_snapshots_that_cant_be_listed() {
     let (directory, copies) = (scratch(), scratch());
-    let link = directory.path().join("snapshots");
-    std::os::unix::fs::symlink(directory.path().join(".unmounted"), &link).unwrap();
+    let file = directory.path().join("snapshots");
+    fs::write(&file, "").unwrap();
     let Err(start) = open_disk(1, DataPlace::Directory(directory.path().into())) else { panic!("the server starts") };
     let check = check::check(directory.path(), copies.path()).unwrap_err();
     for message in [start.to_string(), check.to_string()] {
-        assert!(message.starts_with(&format!("{}: ", link.display())), "{message}");
+        assert!(message.starts_with(&format!("{}: ", file.display())), "{message}");
+    }
+}
+
+#[test]
+fn a_link_to_an_unmounted_volume_is_named_and_is_no_damage() {
+    for name in ["log", "log/db", "log/conf", "log.synced", "snapshots"] {
+        let (directory, volume) = (scratch(), scratch());
+        let start = || open_disk(1, DataPlace::Directory(directory.path().into())).map(drop);
+        let check = || check::check(directory.path(), scratch().path());
+        start().unwrap();
+        let link = directory.path().join(name);
+        let (unmounted, mounted) = (volume.path().join("unmounted"), volume.path().join("mounted"));
+        fs::rename(&link, &unmounted).unwrap();
+        std::os::unix::fs::symlink(&mounted, &link).unwrap();
+
+        let cause = format!("{}: it links to {}, which is missing", link.display(), mounted.display());
+        for message in [start().unwrap_err().to_string(), check().unwrap_err().to_string()] {
+            assert!(message.starts_with(&cause), "{message}");
+        }
+        fs::rename(&unmounted, &mounted).unwrap();
+        assert_eq!(check().unwrap().damage, [], "{name}");
+        start().unwrap();
     }
 }
 

@@ -1,7 +1,7 @@
 //! Opens a node's disk: its identity, log and snapshots.
 
 use std::{
-    fs::{File, TryLockError},
+    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -88,6 +88,7 @@ pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Prog
             if path.join(directory::RESTORING).try_exists().map_err(at)? {
                 return Err(StartError::HalfRestored { path: path.clone() });
             }
+            expect_link_targets(path)?;
             verdict::expect_files(path).map_err(in_log)?;
             // Refuse before the log is created, so that the operator can move the files into place.
             if !layout::exists(&path.join("log").join("db")).map_err(at)? {
@@ -150,6 +151,18 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
         Err(TryLockError::WouldBlock) => Err(StartError::InUse { path: directory.to_owned() }),
         Err(TryLockError::Error(error)) => Err(start_error(&path, error)),
     }
+}
+
+/// Refuses a link to a volume that isn't mounted, whose files would otherwise count as lost.
+pub(crate) fn expect_link_targets(directory: &Path) -> Result<(), StartError> {
+    for name in ["log", "log/db", "log/conf", "log.synced", "snapshots"] {
+        let link = directory.join(name);
+        let Ok(target) = fs::read_link(&link) else { continue };
+        if !layout::exists(&link).map_err(|error| start_error(&link, error))? {
+            return Err(StartError::DanglingLink { link, target });
+        }
+    }
+    Ok(())
 }
 
 fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result<pb::Identity> {
