@@ -65,7 +65,14 @@ pub fn says_full(message: &str) -> bool {
 
 /// Whether the error comes from a failing disk, or from the pages that such a disk left cached.
 pub fn is_disks_fault(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::ResourceBusy || Errno::from_io_error(error) == Some(Errno::IO)
+    match Errno::from_io_error(error) {
+        // The last three mean a bad checksum, or a volume whose server or driver has gone.
+        Some(Errno::IO | Errno::BADMSG | Errno::STALE | Errno::NOTCONN) => true,
+        // ext4 and XFS report damage to their own structures so.
+        #[cfg(target_os = "linux")]
+        Some(Errno::UCLEAN) => true,
+        _ => error.kind() == io::ErrorKind::ResourceBusy,
+    }
 }
 
 /// Whether the error means a full disk or an exceeded quota.

@@ -20,6 +20,8 @@ from testbed import Failed, output, until
 from testbed.members import Members
 
 CALLS = ("statx", "openat", "getdents64")
+# What failing disks and file systems return. The calls take turns with them.
+ERRORS = ("EIO", "EUCLEAN", "EBADMSG", "ESTALE", "ENOTCONN")
 LOST_DATA = "may have lost writes"
 
 
@@ -64,10 +66,11 @@ def fail_each(members: Members, sound: Path, command: list[str], call: str) -> I
     paths = [data, *(data / path.relative_to(sound) for path in sound.rglob("*"))]
     strace = ["strace", "-f", "--seccomp-bpf", f"--output={trace}", f"--trace={call}"]
     strace += [f"--trace-path={path}" for path in paths]
-    for nth in itertools.count(1):
+    for nth, error in enumerate(itertools.cycle(ERRORS), 1):
         shutil.rmtree(data)
         shutil.copytree(sound, data)
-        code, messages = run(members, [*strace, f"--inject={call}:error=EIO:when={nth}", *command])
+        failure = f"--inject={call}:error={error}:when={nth}"
+        code, messages = run(members, [*strace, failure, *command])
         if "INJECTED" not in trace.read_text():
             if code or nth == 1:
                 raise Failed(f"{call} {nth} never came; exit code {code}: {messages}")
