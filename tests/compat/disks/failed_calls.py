@@ -20,8 +20,8 @@ from testbed import Failed, output, until
 from testbed.members import Members
 
 CALLS = ("statx", "openat", "getdents64")
-# What failing disks and file systems return. The calls take turns with them.
-ERRORS = ("EIO", "EUCLEAN", "EBADMSG", "ESTALE", "ENOTCONN")
+# The first round fails every call with EIO. The second rotates through other errors.
+ROUNDS = (("EIO",), ("EUCLEAN", "EBADMSG", "ESTALE", "ENOTCONN"))
 LOST_DATA = "may have lost writes"
 
 
@@ -59,14 +59,16 @@ def run(members: Members, command: list[str]) -> tuple[int, str]:
     return process.returncode, log.read_text()
 
 
-def fail_each(members: Members, sound: Path, command: list[str], call: str) -> Iterator[str]:
+def fail_each(
+    members: Members, sound: Path, command: list[str], call: str, errors: tuple[str, ...]
+) -> Iterator[str]:
     """Runs the command once for each such call, on a fresh copy. Yields the command's messages."""
     data = members.data(0)
     trace = members.directory / "trace"
     paths = [data, *(data / path.relative_to(sound) for path in sound.rglob("*"))]
     strace = ["strace", "-f", "--seccomp-bpf", f"--output={trace}", f"--trace={call}"]
     strace += [f"--trace-path={path}" for path in paths]
-    for nth, error in enumerate(itertools.cycle(ERRORS), 1):
+    for nth, error in enumerate(itertools.cycle(errors), 1):
         shutil.rmtree(data)
         shutil.copytree(sound, data)
         failure = f"--inject={call}:error={error}:when={nth}"
@@ -89,8 +91,8 @@ def main() -> None:
         sound = shutil.copytree(members.data(0), Path(directory, "sound"))
         check = [members.program, "check", str(members.data(0))]
         for name, command in (("check", check), ("start", members.command(0))):
-            for call in CALLS:
-                messages = list(fail_each(members, sound, command, call))
+            for errors, call in itertools.product(ROUNDS, CALLS):
+                messages = list(fail_each(members, sound, command, call, errors))
                 lost = [message for message in messages if LOST_DATA in message]
                 print(f"{name}: {len(messages)} calls of {call} failed, {len(lost)} as lost data")
                 wrong += lost
