@@ -25,6 +25,7 @@ const LEVEL_5: &str = "083166d";
 const VERSION_0_4: &str = "fc67b27";
 const VERSION_0_5: &str = "652fe21";
 const VERSION_0_6: &str = "bc4774d";
+const VERSION_0_7: &str = "05cffee";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -181,6 +182,11 @@ async fn directories_and_backups_with_the_claims_of_lock_hold() {
 #[tokio::test]
 async fn a_directory_with_large_chunks_and_its_backup() {
     keeps_keys_and_owners(VERSION_0_6, 121, [("held", 120), ("chief", 122)]).await;
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_version_0_7() {
+    keeps_keys_and_owners(VERSION_0_7, 125, [("held", 124), ("chief", 126)]).await;
 }
 
 #[tokio::test]
