@@ -3,6 +3,7 @@
 //! Where macOS needs another way, that way also works on Linux, so that tests can run it there.
 
 pub mod memory;
+pub mod owners;
 pub mod page_cache;
 pub mod processes;
 pub mod signals;

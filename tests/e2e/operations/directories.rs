@@ -9,7 +9,13 @@ use std::{
 };
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, skip, wait::within};
+use ringfence_harness::{
+    TestCluster, binaries,
+    cli::printed,
+    raw::text,
+    skip,
+    wait::{until, within},
+};
 use ringfence_raft::disk::directory::{give_all_to_owner, make};
 use tokio::process::Command;
 
@@ -127,6 +133,34 @@ async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     assert!(ready.is_some_and(|line| line.contains("is ready")));
     assert_eq!(cluster.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
     server.kill().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_run_as_root_leaves_the_lock_history_to_the_owner_of_the_directory() {
+    let cluster = new_cluster();
+    if !rustix::process::geteuid().is_root() {
+        return skip(NEEDS_ROOT);
+    }
+    let data = cluster.node(1).data();
+    fs::create_dir_all(data).unwrap();
+    chown(data, Some(SERVICE), None).unwrap();
+    // The second run replaces the log with its copy.
+    for _ in 0..2 {
+        cluster.revive(1).await;
+        until("the files", async || {
+            [".lock-history", ".member"]
+                .map(|name| fs::metadata(data.join(name)))
+                .into_iter()
+                .try_for_each(|found| found.map(drop))
+        })
+        .await;
+        cluster.node(1).stop().await.unwrap();
+    }
+    let mut found = Vec::new();
+    owners(data, &mut found);
+    // Each start replaces the machine token.
+    found.retain(|(path, uid)| *uid != SERVICE && !path.ends_with(".machine-token"));
+    assert_eq!(found, []);
 }
 
 #[test]

@@ -100,7 +100,10 @@ impl Writer {
         let Some(path) = &self.progress else { return Ok(()) };
         let file = match self.progress_file.take() {
             Some(file) => file,
-            None => OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?,
+            None => {
+                let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+                ringfence_machine::owners::give_to_owner(path).map(|()| file)?
+            }
         };
         // The index has a fixed width, so that one write overwrites the previous index completely.
         file.write_all_at(format!("{index:020}\n").as_bytes(), 0)?;

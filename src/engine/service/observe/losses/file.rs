@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Buf as _;
 use prost::Message as _;
-use ringfence_machine::page_cache;
+use ringfence_machine::{owners::give_to_owner, page_cache};
 use ringfence_proto::peer::LockRecords;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -36,14 +36,13 @@ pub struct Stored {
 }
 
 pub fn read(directory: &Path) -> Option<Stored> {
-    let path = directory.join(NAME);
-    // Opening a pipe would block.
-    let served = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?.modified().ok()?;
-    let mut bytes = Vec::new();
-    let file = File::open(path).ok()?;
-    // If this fails, the cached content will do: the first save writes the whole file anew.
-    let _ = page_cache::reload(&file);
-    file.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
+    let (served, bytes) = match contents(&directory.join(NAME)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(%error, file = NAME, "the lock history can't be read, so this member begins a new one");
+            return None;
+        }
+        read => read.ok()?,
+    };
     let mut rest = bytes.strip_prefix(MAGIC).unwrap_or_default();
     let mut stored = Stored { instance: rest.try_get_u64().unwrap_or(0), served, records: Vec::new() };
     while let Some(records) = next_frame(&mut rest) {
@@ -54,6 +53,20 @@ pub fn read(directory: &Path) -> Option<Stored> {
     }
     tracing::warn!(file = NAME, "the lock history is damaged; this member keeps only the part before the damage");
     (!stored.records.is_empty()).then_some(stored)
+}
+
+/// Returns the time of the file's last change, and its bytes.
+fn contents(path: &Path) -> io::Result<(SystemTime, Vec<u8>)> {
+    let found = fs::metadata(path)?;
+    // Opening a pipe would block.
+    if !found.is_file() {
+        return Err(io::Error::other("it is no plain file"));
+    }
+    let (file, mut bytes) = (File::open(path)?, Vec::new());
+    // If this fails, the cached content will do: the first save writes the whole file anew.
+    let _ = page_cache::reload(&file);
+    file.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    Ok((found.modified()?, bytes))
 }
 
 fn next_frame(rest: &mut &[u8]) -> Option<LockRecords> {
@@ -77,6 +90,7 @@ impl Writer {
         // A leftover file may have other permissions.
         let _ = fs::remove_file(&draft);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
+        give_to_owner(&draft)?;
         file.write_all(&[MAGIC, &instance.to_be_bytes()].concat())?;
         write_frame(&mut file, records)?;
         if draft != path {
