@@ -70,3 +70,25 @@ guards! {
     /// It refuses a ticket that a later one of the same sender has reported as closed.
     LeaderRefusesClosedTicket,
 }
+
+guards! {
+    RepairGuard in REPAIR_GUARDS:
+    /// The damaged files stay until an entry has committed without their member.
+    BarrierBeforeMove,
+    /// The member file records the repair before any file moves.
+    NoteBeforeMove,
+    /// A member with that record founds no cluster.
+    RepairedNeverFounds,
+    /// It follows no leader without a readmission, unlike a member that joins.
+    RepairIsNoJoin,
+    /// A quarantined member doesn't repair itself.
+    QuarantineStays,
+    /// The member takes a snapshot only from the instance in its member file.
+    SameInstance,
+    /// It takes none whose voters are older than those in that file.
+    NewestVoters,
+    /// It takes none that ends before a commit that the damaged files show.
+    LeaderHasShownCommit,
+    /// It stores that refusal, because the leader's log grows.
+    RefusalLasts,
+}

@@ -1,16 +1,17 @@
-//! Searches all states of the specifications, [`spec`] and [`fate`].
+//! Searches all states of the specifications, [`spec`], [`fate`] and [`repair`].
 //! `tests/model/run --help` has the commands.
 
 mod fate;
 mod guards;
 mod log;
+mod repair;
 mod spec;
 
-use std::{fmt::Debug, process::ExitCode};
+use std::{fmt::Debug, hash::Hash, process::ExitCode};
 
-use stateright::{Checker as _, Model as _};
+use stateright::{Checker as _, Model};
 
-use guards::{FATE_GUARDS, FateGuard, GUARDS, Guard};
+use guards::{FATE_GUARDS, FateGuard, GUARDS, Guard, REPAIR_GUARDS, RepairGuard};
 use log::Log;
 use spec::{Bounds, LATE_MAX, Message, Spec, Step};
 
@@ -53,26 +54,43 @@ fn is_safe(bounds: Bounds, without: Option<Guard>, prints_steps: bool) -> bool {
     false
 }
 
-/// Like [`is_safe`], for the fate of a forwarded write.
-fn fate_is_safe(without: Option<FateGuard>, prints_steps: bool) -> bool {
-    let title = without.map_or_else(|| "A write's fate".to_owned(), |guard| format!("Without {guard:?}"));
-    let checker = fate::Spec { without }.checker().spawn_bfs().join();
+/// Like [`is_safe`], for one of the smaller specifications.
+fn is_sound<S>(title: &str, spec: S, violation: fn(&S::State) -> Option<&'static str>, prints_steps: bool) -> bool
+where
+    S: Model<State: Clone + Debug + Hash + PartialEq + Send + Sync, Action: Clone + Debug + PartialEq>
+        + Send
+        + Sync
+        + 'static,
+{
+    let checker = spec.checker().spawn_bfs().join();
     let Some(path) = checker.discoveries().into_values().next() else {
         println!("{title}: all {} states are safe", checker.unique_state_count());
         return true;
     };
-    let violation = path.last_state().violation().expect("a counterexample ends in a violation");
+    let violation = violation(path.last_state()).expect("a counterexample ends in a violation");
     let steps = path.into_actions();
     println!("{title}: {violation}, after {} steps", steps.len());
     steps.iter().filter(|_| prints_steps).for_each(|step| println!("  {step:?}"));
     false
 }
 
-fn refute_fate(guard: FateGuard, prints_steps: bool) -> Result<(), String> {
-    if fate_is_safe(Some(guard), prints_steps) {
-        Err(format!("The model must fail without {guard:?}."))
-    } else {
-        Ok(())
+fn fate_is_safe(title: &str, without: Option<FateGuard>, prints_steps: bool) -> bool {
+    is_sound(title, fate::Spec { without }, fate::World::violation, prints_steps)
+}
+
+fn repair_is_safe(title: &str, without: Option<RepairGuard>, prints_steps: bool) -> bool {
+    is_sound(title, repair::Spec { without }, repair::World::violation, prints_steps)
+}
+
+/// Checks that a smaller specification fails without this guard.
+fn needs<G: Copy + Debug>(
+    is_safe: fn(&str, Option<G>, bool) -> bool,
+    guard: G,
+    prints_steps: bool,
+) -> Result<(), String> {
+    match is_safe(&format!("Without {guard:?}"), Some(guard), prints_steps) {
+        true => Err(format!("The model must fail without {guard:?}.")),
+        false => Ok(()),
     }
 }
 
@@ -99,17 +117,23 @@ fn run(words: &[String]) -> Result<(), String> {
     };
     match words {
         [] => {
-            fate_is_safe(None, true).then_some(()).ok_or("The design is unsafe.")?;
-            FATE_GUARDS.iter().try_for_each(|guard| refute_fate(*guard, false))?;
+            fate_is_safe("A write's fate", None, true).then_some(()).ok_or("The design is unsafe.")?;
+            FATE_GUARDS.iter().try_for_each(|guard| needs(fate_is_safe, *guard, false))?;
+            repair_is_safe("A repair", None, true).then_some(()).ok_or("The design is unsafe.")?;
+            REPAIR_GUARDS.iter().try_for_each(|guard| needs(repair_is_safe, *guard, false))?;
             PROOFS.into_iter().try_for_each(prove)?;
             GUARDS.iter().try_for_each(|guard| refute(*guard, false))
         }
         [name] => {
             let is_named = |guard: &dyn Debug| format!("{guard:?}").eq_ignore_ascii_case(name);
             if let Some(guard) = FATE_GUARDS.iter().find(|guard| is_named(guard)) {
-                return refute_fate(*guard, true);
+                return needs(fate_is_safe, *guard, true);
             }
-            let unknown = format!("There is no guard {name}. The guards are {GUARDS:?} and {FATE_GUARDS:?}.");
+            if let Some(guard) = REPAIR_GUARDS.iter().find(|guard| is_named(guard)) {
+                return needs(repair_is_safe, *guard, true);
+            }
+            let unknown =
+                format!("There is no guard {name}. The guards are {GUARDS:?}, {FATE_GUARDS:?} and {REPAIR_GUARDS:?}.");
             refute(*GUARDS.iter().find(|guard| is_named(guard)).ok_or(unknown)?, true)
         }
         _ => prove(parse_bounds(words).ok_or(format!(
