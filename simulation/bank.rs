@@ -47,6 +47,15 @@ impl Expected {
             Bug::EveryCopyAdmitted => Some("repeated-batch"),
             Bug::SnapshotHidesTicket => Some("batch-in-snapshot"),
             Bug::MissingPlacementsIgnored => Some("batch-from-disk"),
+            Bug::RepairWithoutBarrier => Some("damaged-majority"),
+            Bug::FilesMoveBeforeNote => Some("damaged-founder"),
+            Bug::RepairedFounderFounds => Some("damaged-founder"),
+            Bug::QuarantineRepaired => Some("damaged-identity"),
+            Bug::AnyInstanceRepairs => Some("damaged-beside-other-instance"),
+            Bug::FormerMembersRepair => Some("damaged-beside-former-members"),
+            Bug::RepairIgnoresCommit => Some("damaged-beside-rollback"),
+            Bug::RepairAsJoin => Some("damaged-beside-old-sender"),
+            Bug::RepairLoops => Some("damaged-twice"),
             _ => None,
         }
     }
@@ -133,6 +142,15 @@ pub const EXPECTED: &[Expected] = expected! {
     BlankFounds, LostDisk, true, ["durability", "raft", "replicas", "progress"];
     BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"];
     ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"];
+    RepairWithoutBarrier, Calm, true, ["scenario"];
+    FilesMoveBeforeNote, Calm, true, ["scenario"];
+    RepairedFounderFounds, Calm, true, ["scenario"];
+    QuarantineRepaired, Calm, true, ["scenario"];
+    AnyInstanceRepairs, Calm, true, ["scenario"];
+    FormerMembersRepair, Calm, true, ["scenario"];
+    RepairIgnoresCommit, Calm, true, ["scenario"];
+    RepairAsJoin, Calm, true, ["scenario"];
+    RepairLoops, Calm, true, ["scenario"];
     ShareBeforeGrant, Fleet(Shards), false, ["shards"];
     RunWithoutGuard, Fleet(Sagas), false, ["sagas"];
     EffectBeforeRecord, Fleet(Sagas), false, ["sagas"];

@@ -307,6 +307,7 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         failing_leader: schedule.failing_leader(),
         sets: schedule.profile == Profile::Sets,
         moments: schedule.has_moments(),
+        repairs: schedule.profile == Profile::Damage,
         without,
     }
 }

@@ -581,6 +581,9 @@ pub struct StatusResponse {
     /// The member's setting `leader_priority`.
     #[prost(uint32, tag = "6")]
     pub leader_priority: u32,
+    /// Members of an earlier version send none.
+    #[prost(message, optional, tag = "7")]
+    pub file_checks: ::core::option::Option<super::super::v1::FileChecks>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

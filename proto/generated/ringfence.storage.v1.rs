@@ -129,6 +129,93 @@ pub struct Identity {
     #[prost(message, optional, tag = "12")]
     pub origin: ::core::option::Option<Origin>,
 }
+/// The file `.member`. It says whose data a directory holds, even if the log is damaged.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberFile {
+    /// This field and the next four repeat the identity.
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint64, tag = "2")]
+    pub cluster: u64,
+    #[prost(uint64, tag = "3")]
+    pub node: u64,
+    #[prost(fixed64, tag = "4")]
+    pub instance: u64,
+    #[prost(bool, tag = "5")]
+    pub quarantined: bool,
+    /// The voters of the newest configuration that the member has applied.
+    #[prost(uint64, repeated, tag = "6")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+    /// The entry that holds that configuration.
+    #[prost(message, optional, tag = "7")]
+    pub voters_since: ::core::option::Option<LogId>,
+    /// The last repair; absent if there was none.
+    #[prost(message, optional, tag = "8")]
+    pub repair: ::core::option::Option<Repair>,
+}
+/// A member's return from damaged files.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Repair {
+    #[prost(enumeration = "repair::Step", tag = "1")]
+    pub step: i32,
+    /// The name of the damaged files' folder in `.damaged`.
+    #[prost(string, tag = "2")]
+    pub folder: ::prost::alloc::string::String,
+    /// When the files began to move, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub wall_ms: u64,
+}
+/// Nested message and enum types in `Repair`.
+pub mod repair {
+    #[allow(clippy::all)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        Done = 0,
+        /// The leader's barrier has committed. A start first moves the rest of the damaged files.
+        Moving = 1,
+        /// The damaged files have moved. The member founds no cluster, although its disk is empty.
+        Moved = 2,
+        /// The files showed a commit that the leader lacked, so they stay until an operator decides.
+        Refused = 3,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Done => "STEP_DONE",
+                Self::Moving => "STEP_MOVING",
+                Self::Moved => "STEP_MOVED",
+                Self::Refused => "STEP_REFUSED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STEP_DONE" => Some(Self::Done),
+                "STEP_MOVING" => Some(Self::Moving),
+                "STEP_MOVED" => Some(Self::Moved),
+                "STEP_REFUSED" => Some(Self::Refused),
+                _ => None,
+            }
+        }
+    }
+}
 /// Says that a disk has replaced all earlier disks of a member.
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

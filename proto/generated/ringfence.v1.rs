@@ -374,8 +374,8 @@ pub struct PeerLink {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Alarm {
-    /// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted" or
-    /// "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
+    /// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted", "damaged",
+    /// "repaired" or "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// Describes the fault and how to fix it.
@@ -384,6 +384,37 @@ pub struct Alarm {
     /// When it began, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub since_wall_ms: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterFileChecksRequest {}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterFileChecksResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Leaves out the members that don't answer, or are of an earlier version.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<FileChecks>,
+}
+/// One member's checks of its own files. The counts begin at 0 with each start.
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileChecks {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// When the last check ended, in milliseconds since 1970. A start counts as a check.
+    #[prost(uint64, tag = "2")]
+    pub checked_wall_ms: u64,
+    /// The setting `scrub_interval_ms`; 0 if the member checks only at its start.
+    #[prost(uint64, tag = "3")]
+    pub interval_ms: u64,
+    /// How often the member has found damage.
+    #[prost(uint64, tag = "4")]
+    pub findings: u64,
+    /// How often it has written its files anew, or got them from the leader.
+    #[prost(uint64, tag = "5")]
+    pub repairs: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -794,6 +825,32 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("ringfence.v1.Cluster", "StaleBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Says when each member last checked its files, and what it found. The other members' figures
+        /// are about a second old. It never waits for a leader.
+        pub async fn file_checks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterFileChecksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterFileChecksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Cluster/FileChecks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.Cluster", "FileChecks"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -893,6 +950,15 @@ pub mod cluster_server {
             tonic::Response<Self::StaleBackupStream>,
             tonic::Status,
         >;
+        /// Says when each member last checked its files, and what it found. The other members' figures
+        /// are about a second old. It never waits for a leader.
+        async fn file_checks(
+            &self,
+            request: tonic::Request<super::ClusterFileChecksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterFileChecksResponse>,
+            tonic::Status,
+        > { drop(request); Err(tonic::Status::unimplemented("file_checks")) }
     }
     /// The cluster's members and their health, for operators and for clients that look for the leader.
     #[derive(Debug)]
@@ -1329,6 +1395,51 @@ pub mod cluster_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Cluster/FileChecks" => {
+                    #[allow(non_camel_case_types)]
+                    struct FileChecksSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ClusterFileChecksRequest>
+                    for FileChecksSvc<T> {
+                        type Response = super::ClusterFileChecksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClusterFileChecksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::file_checks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FileChecksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -117,6 +117,7 @@ STEPS = [
     seeds("zookeeper-seeds", "--profile zookeeper --seeds 6"),
     seeds("redis-seeds", "--profile redis --seeds 6"),
     seeds("sets", "--profile sets --seeds 6"),
+    seeds("damage-seeds", "--profile damage --seeds 6"),
     Step("model", "long", IDLE, "tests/model/run"),
     # At its low priority, this fills the time in which the real clusters wait.
     verify("clippy-simulated", IDLE, "linted_simulation check --all-targets"),

@@ -18,6 +18,7 @@ use crate::{
 };
 
 mod change_left_behind;
+mod damaged_disks;
 mod dead_endpoints;
 mod former_disk;
 mod former_leader;
@@ -233,6 +234,60 @@ pub const ALL: &[Scenario] = &[
         plan: || default_timeouts(3),
         script: |world| Box::pin(write_fates::evicted_batch(world)),
     },
+    Scenario {
+        name: "damaged-majority",
+        about: "the two members with the last writes are damaged: they keep their files, and name the way out",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::majority(world)),
+    },
+    Scenario {
+        name: "damaged-founder",
+        about: "a lone founder loses power at each step of its repair, and founds no second cluster",
+        plan: || Plan { servers: 1, ..repairing() },
+        script: |world| Box::pin(damaged_disks::founder(world)),
+    },
+    Scenario {
+        name: "damaged-identity",
+        about: "a member that is quarantined, or lacks its member file, doesn't repair itself",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::identity(world)),
+    },
+    Scenario {
+        name: "damaged-beside-other-instance",
+        about: "a damaged member takes no snapshot from another cluster of the same name",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::other_instance(world)),
+    },
+    Scenario {
+        name: "damaged-beside-former-members",
+        about: "a damaged member takes no snapshot from members on disks with outdated voters",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::former_members(world)),
+    },
+    Scenario {
+        name: "damaged-beside-rollback",
+        about: "a damaged member keeps the commits that the rolled-back others lack",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::rollback(world)),
+    },
+    Scenario {
+        name: "damaged-beside-old-sender",
+        about: "a damaged member doesn't vote for a sender that knows no readmission",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::old_sender(world)),
+    },
+    Scenario {
+        name: "damaged-twice",
+        about: "a member repairs itself once a day, unless an operator has deleted the evidence",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::twice(world)),
+    },
+    Scenario {
+        name: "damaged-everywhere",
+        about: "bits flip in all files of all running members, which write them anew",
+        plan: || Plan { snapshot_entries: 30, ..repairing() },
+        script: |world| Box::pin(damaged_disks::everywhere(world)),
+    },
 ];
 
 #[must_use]
@@ -290,6 +345,10 @@ fn failed(history: History, what: String) -> (History, Verdict) {
 
 fn three_servers() -> Plan {
     Plan { clients: 3, ..Plan::default() }
+}
+
+fn repairing() -> Plan {
+    Plan { repairs: true, ..three_servers() }
 }
 
 fn default_timeouts(servers: u8) -> Plan {

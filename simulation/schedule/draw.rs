@@ -104,10 +104,11 @@ impl Schedule {
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);
+        schedule.damage(&mut faults);
         schedule.slow_disks(&mut faults);
         // These profiles never start at an older feature level, because they test features that
         // need the newest level: the patterns, instance ids, and the comparison of state hashes.
-        if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
+        if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies | Profile::Damage) {
             schedule.upgrade(&mut faults);
         }
         schedule.with(faults)

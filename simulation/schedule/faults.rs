@@ -1,6 +1,6 @@
 //! The kinds of faults.
 
-use super::fields::{Field, Kept, Ms, Of, Whom};
+use super::fields::{Field, Kept, Ms, Of, Part, Whom};
 use crate::history::Machine;
 
 /// A group of faults that a seed enables or disables together.
@@ -478,6 +478,32 @@ faults! {
         down_ms: Ms,
         /// The time until the leader returns, and the operator empties the former disk.
         ms: Ms,
+    }
+    /// A server loses power, and a bit flips in its log. It must repair itself.
+    DamagedStart = "damaged-start" in Mishaps {
+        whom: Whom,
+        /// The step of the repair after which the power is cut again; 0 for none.
+        crash_step: u32,
+        down_ms: Ms,
+    }
+    /// The same happens to most servers, beginning with `whom`. Later the bits flip back.
+    DamagedMajority = "damaged-majority" in Mishaps {
+        whom: Whom,
+        /// The number of servers that it strikes beyond the smallest majority.
+        more: u32,
+        ms: Ms,
+    }
+    /// A bit flips in a file of a running server, which must write the file anew.
+    Decay = "decay" in Mishaps {
+        whom: Whom,
+        part: Part,
+    }
+    /// A server restarts, and one read of its disk fails.
+    FailedRead = "failed-read" in Mishaps {
+        whom: Whom,
+        /// The number of reads that succeed first.
+        reads: u32,
+        down_ms: Ms,
     }
     /// The operator copies a server's disk, and later starts the server from that copy. The
     /// guarantees don't cover this.

@@ -67,6 +67,30 @@ pub enum Of {
     Both,
 }
 
+/// A kind of file on a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Record,
+    Snapshot,
+    MemberFile,
+}
+
+impl Field for Part {
+    fn show(&self) -> String {
+        match self {
+            Self::Record => "record",
+            Self::Snapshot => "snapshot",
+            Self::MemberFile => "member-file",
+        }
+        .to_owned()
+    }
+
+    fn read(word: &str) -> Result<Self, String> {
+        let found = [Self::Record, Self::Snapshot, Self::MemberFile].into_iter().find(|part| part.show() == word);
+        found.ok_or_else(|| format!("`{word}` is no record, snapshot or member-file"))
+    }
+}
+
 pub(super) fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }

@@ -1,6 +1,6 @@
 //! Draws the faults of the family [`Family::Mishaps`].
 
-use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, chance::Chance};
+use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, chance::Chance, fields::Part};
 
 /// No mishap happens before this time, so that a new cluster has time to get its instance id.
 const FIRST_MS: u64 = 3_000;
@@ -75,6 +75,39 @@ impl Schedule {
         let side = (self.servers / 2 + 2..self.servers).map(Whom::Follower).chain([Whom::Leader]).collect();
         let ms = Ms(chance.log_uniform(3_000, 8_000));
         faults.push((When::At(at + back_ms - 1), Fault::Split { side, clients: Vec::new(), ms }));
+    }
+
+    /// In the `damage` profile, damages the files of one, most or all servers, and fails their
+    /// reads. Removes the other faults that take a disk or a voter away.
+    pub(super) fn damage(&self, faults: &mut Vec<(When, Fault)>) {
+        if self.profile != Profile::Damage {
+            return;
+        }
+        faults.retain(|(_, fault)| !loses_disk(fault) && !matches!(fault.family(), Family::Members | Family::Mishaps));
+        let mut chance = Chance::new(self.seed, "damage");
+        let mut at = FIRST_MS / 2;
+        while at < self.millis() {
+            let (whom, down_ms) = (self.any_server(&mut chance), Ms(chance.log_uniform(50, 1_500)));
+            let mut add = |fault| faults.push((When::At(at), fault));
+            match chance.between(0, 9) {
+                0..4 => add(Fault::DamagedStart { whom, crash_step: chance.within(0..=8) % 7, down_ms }),
+                4..7 => {
+                    let part = chance.pick(&[Part::Record, Part::Record, Part::Snapshot, Part::MemberFile]);
+                    add(Fault::Decay { whom, part: part.unwrap_or(Part::Record) });
+                }
+                7 => add(Fault::DamagedMajority {
+                    whom,
+                    more: 2 * u32::from(chance.percent(30)),
+                    ms: Ms(chance.log_uniform(1_000, 5_000)),
+                }),
+                _ => {
+                    for id in 1..=chance.between(1, self.servers.into()) {
+                        add(Fault::FailedRead { whom: Whom::Server(id), reads: chance.within(0..12), down_ms });
+                    }
+                }
+            }
+            at += chance.log_uniform(1_000, 5_000);
+        }
     }
 
     fn any_server(&self, chance: &mut Chance) -> Whom {

@@ -28,6 +28,8 @@
 
 mod chance;
 pub mod damage;
+#[cfg(madsim)]
+mod damaged_disks;
 pub mod draw;
 pub mod ending;
 pub mod faults;

@@ -110,6 +110,14 @@ impl Operator {
         may
     }
 
+    /// Returns a guard during which no disk may be lost and no member changes, if all of this many
+    /// servers are voters with intact disks.
+    #[must_use]
+    pub fn suspend_losses(&self, servers: usize) -> Option<impl Sized + Send + '_> {
+        self.settled().filter(|(whole, _)| whole.len() == servers)?;
+        self.turn.try_lock().ok()
+    }
+
     /// Like [`Operator::may_lose`], but for a server that never returns. Also returns false before
     /// the first election: the founding members would wait forever for the missing server, since
     /// this operator doesn't use `--found-without`.

@@ -15,6 +15,8 @@ pub enum Profile {
     /// must see no error.
     Hiccups,
     Calm,
+    /// Bits flip and reads fail on one, most or all disks, and the members repair themselves.
+    Damage,
     Five,
     /// Clocks drift by more than the allowed maximum. Only the guarantees that don't depend on
     /// clocks, such as fencing, must hold.
@@ -75,6 +77,7 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
     (Profile::Hiccups, "hiccups", "only hiccups, or only failovers, which must fail no caller"),
     (Profile::Calm, "calm", "no faults at all"),
+    (Profile::Damage, "damage", "flipped bits and failed reads, which the members deal with by themselves"),
     (Profile::Five, "five", "as default, always five servers"),
     (Profile::Drift, "drift", "clocks beyond the allowance, where only fencing must hold"),
     (Profile::Storm, "storm", "servers that crash all the time"),
@@ -123,8 +126,8 @@ impl Profile {
         match self {
             Profile::Default => 8,
             Profile::ZooKeeper => 5,
-            Profile::Calm | Profile::Redis => 4,
-            Profile::Moments => 3,
+            Profile::Redis => 4,
+            Profile::Calm | Profile::Moments => 3,
             Profile::Sets | Profile::Storm | Profile::Network => 2,
             Profile::Fleet(_) => 0,
             _ => 1,

@@ -74,6 +74,19 @@ impl Fault {
             SlowConfirm { by_ms, ms, .. } => format!("for {ms}, the reads of {it} are confirmed {by_ms} late"),
             Busy { ms, .. } => format!("for {ms}, {it} proposes an entry every few milliseconds"),
             FullState { room, ms } => format!("for {ms}, the state may grow by only {room} bytes"),
+            DamagedStart { crash_step: 0, down_ms, .. } => format!("{it} returns after {down_ms} with a damaged log"),
+            DamagedStart { crash_step, down_ms, .. } => {
+                format!(
+                    "{it} returns after {down_ms} with a damaged log, and loses power after step {crash_step} of its repair"
+                )
+            }
+            DamagedMajority { more, ms, .. } => {
+                format!("a majority of servers, {it} among them, and up to {more} more have damaged logs for {ms}")
+            }
+            Decay { part, .. } => format!("{it} runs while a bit flips in a {}", super::fields::Field::show(part)),
+            FailedRead { reads, down_ms, .. } => {
+                format!("{it} restarts after {down_ms}, and a read fails after {reads} others")
+            }
             OnlySnapshots { down_ms, .. } => format!("{it} loses its log, and restarts after {down_ms}"),
             OnlyLog { down_ms, .. } => format!("{it} loses its snapshots, and restarts after {down_ms}"),
             Twin { ms, .. } => format!("a second cluster of the same name takes the address of {it} for {ms}"),

@@ -9,6 +9,7 @@ use tracing::info;
 
 use super::{
     Fault, Happening, Kept, Ms, Of, Timed,
+    damaged_disks::DiskDamage,
     injection::Injection,
     links::Link,
     operator::Operator,
@@ -131,6 +132,12 @@ impl SimulatedTarget {
                 world.roll_back(id, &copy);
                 injection.boot(id).await;
                 operator.end_quarantines().await;
+            }
+            Fault::DamagedStart { .. }
+            | Fault::DamagedMajority { .. }
+            | Fault::Decay { .. }
+            | Fault::FailedRead { .. } => {
+                record.effective(DiskDamage { world, operator, injection }.inject(&fault, id).await);
             }
             Fault::Misapplied { .. } => {
                 record.effective(true);

@@ -69,7 +69,11 @@ impl Schedule {
             is_small: true,
             servers: profile.servers().unwrap_or(if chance.percent(90) { 3 } else { 5 }),
             clients: chance.within(2..=3),
-            seconds: if matches!(profile, Profile::Moments | Profile::Mishaps | Profile::Lies) { 10 } else { 8 },
+            seconds: if matches!(profile, Profile::Moments | Profile::Mishaps | Profile::Lies | Profile::Damage) {
+                10
+            } else {
+                8
+            },
             heartbeat_ms,
             election_ms: heartbeat_ms * 3 + chance.log_uniform(1, 50),
             snapshot_entries: chance.log_uniform(15, 300),
@@ -92,7 +96,10 @@ impl Schedule {
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
             0..4 if !is_protocol
-                && !matches!(profile, Profile::Moments | Profile::Disk | Profile::Mishaps | Profile::Lies) =>
+                && !matches!(
+                    profile,
+                    Profile::Moments | Profile::Disk | Profile::Mishaps | Profile::Lies | Profile::Damage
+                ) =>
             {
                 schedule.laggards(&mut chance, &mut faults)
             }
@@ -151,6 +158,7 @@ impl Schedule {
         match self.profile {
             Profile::Mishaps => self.mishaps(faults),
             Profile::Lies => self.lie(faults),
+            Profile::Damage => self.damage(faults),
             Profile::Default | Profile::Storm if chance.percent(30) => self.upgrade(faults),
             _ => {}
         }

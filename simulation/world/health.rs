@@ -14,6 +14,7 @@ impl World {
     /// Records a server's readiness and alarms for as long as the server runs.
     pub(super) async fn watch_health(&self, id: u64, server: &Server, is_foreign: bool) {
         loop {
+            self.follow_repair(id, server.node());
             let status = server.node().status();
             if status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::OtherInstance) {
                 hit(marks::OTHER_INSTANCE);

@@ -274,7 +274,7 @@ impl World {
         disk.set_sync_time(self.plan().sync_time);
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.disk = disk;
-            (server.rotten, server.damaged) = (false, false);
+            (server.rotten, server.damaged, server.awaits_repair) = (false, false, false);
         }
         self.recorder().lost_disk(id);
     }
@@ -324,6 +324,8 @@ impl World {
         settings.node.leader_priority = u32::from(plan.preferred == id);
         settings.history_bytes = plan.limits.get(HISTORY_BYTES).map_or(settings.history_bytes, |bytes| *bytes as u64);
         settings.node.level = server.level;
+        settings.node.self_repair = plan.repairs;
+        settings.node.scrub_interval = Duration::from_secs(plan.repairs.into());
         settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
         settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(3);
         settings.redis.listen = (plan.redis && server.level >= LEVEL_TREE).then(|| redis_address(id));
@@ -357,7 +359,10 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
         Err(error) => return world.exited(id, Some(format!("it doesn't start: {error}"))),
     };
     world.register_serving(id, &server, level);
-    world.record_accepted_disk(id);
+    world.follow_repair(id, server.node());
+    if !server.node().awaits_repair() {
+        world.record_accepted_disk(id);
+    }
     tokio::select! {
         biased;
         failure = server.failed() => world.exited(id, Some(failure.message)),

@@ -34,6 +34,7 @@ use crate::history::Recorder;
 mod addresses;
 pub mod clients;
 pub mod connections;
+mod damaged_disks;
 mod difference;
 mod direct_calls;
 mod fates;

@@ -53,6 +53,9 @@ pub struct Plan {
     /// If true, the workers in `workload/moments` bring about rare situations, and watches receive
     /// each revision in small parts.
     pub moments: bool,
+    /// If true, servers check their files every second, and repair themselves. Otherwise the
+    /// operator deals with damage.
+    pub repairs: bool,
     /// A testing technique that this world must not use.
     pub without: Option<Technique>,
 }
@@ -90,6 +93,7 @@ impl Default for Plan {
             failing_leader: None,
             sets: false,
             moments: false,
+            repairs: false,
             without: None,
         }
     }

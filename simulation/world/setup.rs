@@ -18,6 +18,8 @@ pub enum Setup {
     Member,
     /// The server runs on a disk that was replaced. The members reach it, but clients don't.
     FormerDisk,
+    /// The server has a member's configuration, but its disk isn't part of the cluster's history.
+    Stranger,
     /// The server is the only founder of a second cluster with the same name. No member or client
     /// can reach it.
     HiddenTwin,
@@ -38,7 +40,7 @@ impl Setup {
     /// Takes settings meant for a member of the world's cluster, and adjusts them for this setup.
     pub(super) fn adjust(self, settings: &mut Settings) {
         let id = settings.node.id;
-        if self == Self::Member {
+        if matches!(self, Self::Member | Self::Stranger) {
             return;
         }
         settings.join = matches!(self, Self::FormerDisk | Self::Restored { joins: true });

@@ -75,6 +75,8 @@ pub(super) struct ServerMachine {
     pub(super) rotten: bool,
     /// True if some of the files were deleted, and the server hasn't started successfully since.
     pub(super) damaged: bool,
+    /// True if the server has started on damaged files, and they are still in their place.
+    pub(super) awaits_repair: bool,
     /// The highest index of an entry that the server appended in that entry's own term.
     pub(super) in_term: u64,
     /// True if the server is to apply its next entry wrongly.

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use ringfence_raft::engine::{
-    LogEngine, Write,
+    LogEngine, ReadLog as _, Write,
     disk::{DiskEngine, create},
 };
 

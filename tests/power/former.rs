@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes};
 use rand::{Rng, RngExt, rngs::SmallRng, seq::SliceRandom};
 use ringfence_raft::engine::{
-    LogEngine, Mark, Write,
+    LogEngine, Mark, ReadLog as _, Write,
     disk::{DiskEngine, create},
 };
 

@@ -133,6 +133,7 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
         founder,
         others: Vec::new(),
         revision_jump: Some(REVISION_JUMP),
+        skips_missing: false,
     };
     recording.note(Note::Begun);
     restore::restore(backup, &data, &founding)?;
@@ -155,7 +156,7 @@ impl Moments {
         let place = |wanted: &dyn Fn(&Op) -> bool| record.ops.iter().position(wanted).unwrap_or(record.ops.len());
         let begun = place(&|op| matches!(op, Op::Note(Note::Begun)));
         let more = |op: &Op| match op {
-            Op::Made { name, is_directory, .. } => !is_directory && name != disk::directory::RESTORING,
+            Op::Made { name, is_directory, .. } => !is_directory && name != "restoring",
             Op::Synced { .. } | Op::Note(_) => false,
             _ => true,
         };

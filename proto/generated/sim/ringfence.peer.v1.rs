@@ -537,6 +537,9 @@ pub struct StatusResponse {
     /// The member's setting `leader_priority`.
     #[prost(uint32, tag = "6")]
     pub leader_priority: u32,
+    /// Members of an earlier version send none.
+    #[prost(message, optional, tag = "7")]
+    pub file_checks: ::core::option::Option<super::super::v1::FileChecks>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareDisksRequest {

@@ -363,8 +363,8 @@ pub struct PeerLink {
 /// A fault that endangers the cluster's single history.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Alarm {
-    /// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted" or
-    /// "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
+    /// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted", "damaged",
+    /// "repaired" or "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// Describes the fault and how to fix it.
@@ -373,6 +373,34 @@ pub struct Alarm {
     /// When it began, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub since_wall_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterFileChecksRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterFileChecksResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Leaves out the members that don't answer, or are of an earlier version.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<FileChecks>,
+}
+/// One member's checks of its own files. The counts begin at 0 with each start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileChecks {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// When the last check ended, in milliseconds since 1970. A start counts as a check.
+    #[prost(uint64, tag = "2")]
+    pub checked_wall_ms: u64,
+    /// The setting `scrub_interval_ms`; 0 if the member checks only at its start.
+    #[prost(uint64, tag = "3")]
+    pub interval_ms: u64,
+    /// How often the member has found damage.
+    #[prost(uint64, tag = "4")]
+    pub findings: u64,
+    /// How often it has written its files anew, or got them from the leader.
+    #[prost(uint64, tag = "5")]
+    pub repairs: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -687,6 +715,25 @@ pub mod cluster_client {
             );
             self.inner.server_streaming(request.into_request(), path, codec).await
         }
+        pub async fn file_checks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterFileChecksRequest>,
+        ) -> Result<tonic::Response<super::ClusterFileChecksResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Cluster/FileChecks",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -747,6 +794,10 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ClusterBackupRequest>,
         ) -> Result<tonic::Response<Self::StaleBackupStream>, tonic::Status>;
+        async fn file_checks(
+            &self,
+            request: tonic::Request<super::ClusterFileChecksRequest>,
+        ) -> Result<tonic::Response<super::ClusterFileChecksResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T: Cluster, F> {
@@ -998,6 +1049,29 @@ pub mod cluster_server {
                                 .map(|stream| {
                                     stream
                                         .map(|res| res.map(|msg| Box::new(msg) as BoxMessage))
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Cluster/FileChecks" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::ClusterFileChecksRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .file_checks(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
                                         .boxed()
                                 }),
                         )

@@ -157,6 +157,24 @@ bank! {
     BlankVotes = "blank-votes",
     /// A member that lost its disk votes again after installing a snapshot from before the loss.
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
+    /// A damaged member moves its files aside before a barrier has committed.
+    RepairWithoutBarrier = "repair-without-barrier",
+    /// The damaged files move before the member file records the repair.
+    FilesMoveBeforeNote = "files-move-before-note",
+    /// A start ignores an interrupted repair, and takes its disk for a new one.
+    RepairedFounderFounds = "repaired-founder-founds",
+    /// A quarantined member repairs its damaged files.
+    QuarantineRepaired = "quarantine-repaired",
+    /// A damaged member takes the snapshot of any cluster of its name.
+    AnyInstanceRepairs = "any-instance-repairs",
+    /// A damaged member takes a snapshot with outdated voters.
+    FormerMembersRepair = "former-members-repair",
+    /// A damaged member takes a snapshot that lacks a commit that its files show.
+    RepairIgnoresCommit = "repair-ignores-commit",
+    /// A damaged member follows a sender that readmits nobody, as a joining member does.
+    RepairAsJoin = "repair-as-join",
+    /// A member repairs itself however often its disk is damaged.
+    RepairLoops = "repair-loops",
     /// A process works on a shard before the cluster has granted the shard's lock to that process.
     ShareBeforeGrant = "share-before-grant",
     /// A saga's worker records a run's progress without proving that it still owns the shard.

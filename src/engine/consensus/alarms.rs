@@ -27,24 +27,30 @@ pub enum AlarmKind {
     NothingCommits,
     /// A follower has lost entries that it acknowledged to this leader.
     LogReverted,
+    /// This member has found damaged files, and hasn't repaired them yet.
+    Damaged,
     /// A member's address is used by another cluster of the same name.
     OtherInstance,
     /// This member's configuration is unsafe: if it lost its disk, it could bootstrap a second
     /// cluster.
     UnsafeFounding,
+    /// This member has repaired damaged files, and still keeps the evidence.
+    Repaired,
     /// This member's wall clock differs from the others', so the times in records may mislead.
     ClockSkew,
 }
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Quarantined,
         Self::Differs,
         Self::NothingCommits,
         Self::LogReverted,
+        Self::Damaged,
         Self::OtherInstance,
         Self::UnsafeFounding,
+        Self::Repaired,
         Self::ClockSkew,
     ];
 
@@ -55,8 +61,10 @@ impl AlarmKind {
             Self::Differs => "differs",
             Self::NothingCommits => "nothing_commits",
             Self::LogReverted => "log_reverted",
+            Self::Damaged => "damaged",
             Self::OtherInstance => "other_instance",
             Self::UnsafeFounding => "unsafe_founding",
+            Self::Repaired => "repaired",
             Self::ClockSkew => "clock_skew",
         }
     }

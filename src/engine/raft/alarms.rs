@@ -53,7 +53,7 @@ impl Alarms {
         let (name, message) = (alarm.kind.name(), &alarm.message);
         match (raised.get(&(alarm.kind, member)), alarm.kind) {
             (Some(earlier), _) => alarm.since = earlier.alarm.since,
-            (None, AlarmKind::UnsafeFounding) => tracing::warn!(alarm = name, "{message}"),
+            (None, AlarmKind::UnsafeFounding | AlarmKind::Repaired) => tracing::warn!(alarm = name, "{message}"),
             (None, _) => tracing::error!(alarm = name, "{message}"),
         }
         raised.insert((alarm.kind, member), Raised { alarm, ends });

@@ -1,8 +1,11 @@
 //! The errors that can occur when starting a node or bootstrapping a cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::failure::{is_disks_fault, is_full};
+use crate::{
+    failure::{is_disks_fault, is_full},
+    storage::backends::Flaw,
+};
 
 /// The advice that is included in errors about a damaged disk. It explains what may be lost, and
 /// what the operator should do next.
@@ -69,8 +72,8 @@ pub enum StartError {
 
 fn advice_for(error: &std::io::Error) -> &'static str {
     if is_disks_fault(error) {
-        "read the kernel's log, and start the member again once its disk works. If the disk keeps failing, start the \
-         member with an empty directory on another disk"
+        "read the kernel's log, and start the member again once its disk works. The data may be whole, so keep it. If \
+         the disk keeps failing, give the member another disk"
     } else if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem {
         "mount the file system for writing. If it has made itself read-only, the kernel's log says why"
     } else {
@@ -82,6 +85,23 @@ impl StartError {
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { error, .. } if is_full(error))
     }
+
+    /// Returns the damage that this error reports.
+    pub(crate) fn flaw(&self) -> Option<Flaw> {
+        let Self::Damaged { place, what } = self else { return None };
+        Some(Flaw::new(place.as_ref(), what))
+    }
+}
+
+impl From<Flaw> for StartError {
+    fn from(Flaw { file, what }: Flaw) -> Self {
+        Self::Damaged { place: file.display().to_string(), what }
+    }
+}
+
+/// Converts an error from reading or writing `path`.
+pub(crate) fn start_error(path: &Path, error: std::io::Error) -> StartError {
+    Flaw::of(&error, path).map_or_else(|| StartError::Io { path: path.to_owned(), error }, StartError::from)
 }
 
 /// Why bootstrapping a new cluster failed.

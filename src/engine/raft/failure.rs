@@ -9,9 +9,18 @@ use tokio::sync::Notify;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
     pub message: String,
-    /// Whether the cause is a full disk. If so, the disk still holds all acknowledged data, and the
-    /// node can restart once space is free.
-    pub full: bool,
+    pub stop: Stop,
+}
+
+/// The kind of a node's fatal error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Failed,
+    /// The disk is full. It still holds all acknowledged data, and the node can restart once space
+    /// is free.
+    Full,
+    /// The node has started on damaged files, and can't repair itself.
+    Refused,
 }
 
 /// Holds the node's first fatal error, and wakes the tasks that are waiting for the node to fail.
@@ -24,12 +33,13 @@ pub struct Failure {
 impl Failure {
     /// Records a fatal error. Only the first one is kept.
     pub fn set(&self, message: String) {
-        self.end(Ending { message, full: false });
+        self.end(Ending { message, stop: Stop::Failed });
     }
 
     /// Records an I/O error like [`Failure::set`]. `what` describes the operation that failed.
     pub fn set_by_disk(&self, what: &str, error: &io::Error) {
-        self.end(Ending { message: format!("{what}: {error}"), full: is_full(error) });
+        let stop = if is_full(error) { Stop::Full } else { Stop::Failed };
+        self.end(Ending { message: format!("{what}: {error}"), stop });
     }
 
     pub fn end(&self, ending: Ending) {
@@ -78,4 +88,9 @@ pub fn is_disks_fault(error: &io::Error) -> bool {
 /// Whether the error means a full disk or an exceeded quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether the error means that a file doesn't exist.
+pub fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

@@ -43,7 +43,7 @@ mod storage;
 pub mod types;
 
 pub use errors::{BootstrapError, StartError};
-pub use failure::{Ending, Failure};
+pub use failure::{Ending, Failure, Stop};
 pub use node::Node;
 pub use settings::{DataPlace, NodeSettings};
 pub use storage::backends::memory::MemoryDisk;

@@ -72,6 +72,10 @@ pub struct NodeSettings {
     /// The bytes that must stay free on the disk. With less free space, the node refuses further
     /// entries.
     pub disk_reserve_bytes: u64,
+    /// The time between two checks of the node's files. Zero switches the checks off.
+    pub scrub_interval: Duration,
+    /// Whether a node that starts on damaged files replaces them with the leader's state.
+    pub self_repair: bool,
     /// The newest [feature level](ringfence_core::levels) that this node understands.
     pub level: u32,
     /// The longest that a proposal, a read index or a change of members waits for a quorum.
@@ -109,6 +113,8 @@ impl NodeSettings {
             snapshot_scaling: Scaling::default(),
             keep_entries: 10_000,
             disk_reserve_bytes: 64 << 20,
+            scrub_interval: Duration::from_secs(3600),
+            self_repair: true,
             level: ringfence_core::levels::LEVEL_NEWEST,
             quorum_timeout: Duration::from_secs(5),
             handover_timeout: Duration::from_secs(1),

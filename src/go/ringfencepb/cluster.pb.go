@@ -669,8 +669,8 @@ func (x *PeerLink) GetDropsLarge() bool {
 // A fault that endangers the cluster's single history.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted" or
-	// "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
+	// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted", "damaged",
+	// "repaired" or "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Describes the fault and how to fix it.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
@@ -731,6 +731,176 @@ func (x *Alarm) GetSinceWallMs() uint64 {
 	return 0
 }
 
+type ClusterFileChecksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterFileChecksRequest) Reset() {
+	*x = ClusterFileChecksRequest{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterFileChecksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterFileChecksRequest) ProtoMessage() {}
+
+func (x *ClusterFileChecksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterFileChecksRequest.ProtoReflect.Descriptor instead.
+func (*ClusterFileChecksRequest) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+type ClusterFileChecksResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Leaves out the members that don't answer, or are of an earlier version.
+	Members       []*FileChecks `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterFileChecksResponse) Reset() {
+	*x = ClusterFileChecksResponse{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterFileChecksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterFileChecksResponse) ProtoMessage() {}
+
+func (x *ClusterFileChecksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterFileChecksResponse.ProtoReflect.Descriptor instead.
+func (*ClusterFileChecksResponse) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ClusterFileChecksResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ClusterFileChecksResponse) GetMembers() []*FileChecks {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// One member's checks of its own files. The counts begin at 0 with each start.
+type FileChecks struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// When the last check ended, in milliseconds since 1970. A start counts as a check.
+	CheckedWallMs uint64 `protobuf:"varint,2,opt,name=checked_wall_ms,json=checkedWallMs,proto3" json:"checked_wall_ms,omitempty"`
+	// The setting `scrub_interval_ms`; 0 if the member checks only at its start.
+	IntervalMs uint64 `protobuf:"varint,3,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
+	// How often the member has found damage.
+	Findings uint64 `protobuf:"varint,4,opt,name=findings,proto3" json:"findings,omitempty"`
+	// How often it has written its files anew, or got them from the leader.
+	Repairs       uint64 `protobuf:"varint,5,opt,name=repairs,proto3" json:"repairs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileChecks) Reset() {
+	*x = FileChecks{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileChecks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileChecks) ProtoMessage() {}
+
+func (x *FileChecks) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileChecks.ProtoReflect.Descriptor instead.
+func (*FileChecks) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FileChecks) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *FileChecks) GetCheckedWallMs() uint64 {
+	if x != nil {
+		return x.CheckedWallMs
+	}
+	return 0
+}
+
+func (x *FileChecks) GetIntervalMs() uint64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
+func (x *FileChecks) GetFindings() uint64 {
+	if x != nil {
+		return x.Findings
+	}
+	return 0
+}
+
+func (x *FileChecks) GetRepairs() uint64 {
+	if x != nil {
+		return x.Repairs
+	}
+	return 0
+}
+
 type Member struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -745,7 +915,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +927,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +940,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -810,7 +980,7 @@ type ClusterMembersRequest struct {
 
 func (x *ClusterMembersRequest) Reset() {
 	*x = ClusterMembersRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +992,7 @@ func (x *ClusterMembersRequest) String() string {
 func (*ClusterMembersRequest) ProtoMessage() {}
 
 func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +1005,7 @@ func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMembersRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterMembersRequest) GetConsistency() Consistency {
@@ -859,7 +1029,7 @@ type ClusterMembersResponse struct {
 
 func (x *ClusterMembersResponse) Reset() {
 	*x = ClusterMembersResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +1041,7 @@ func (x *ClusterMembersResponse) String() string {
 func (*ClusterMembersResponse) ProtoMessage() {}
 
 func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1054,7 @@ func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersResponse.ProtoReflect.Descriptor instead.
 func (*ClusterMembersResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterMembersResponse) GetHeader() *ResponseHeader {
@@ -927,7 +1097,7 @@ type ClusterAddLearnerRequest struct {
 
 func (x *ClusterAddLearnerRequest) Reset() {
 	*x = ClusterAddLearnerRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1109,7 @@ func (x *ClusterAddLearnerRequest) String() string {
 func (*ClusterAddLearnerRequest) ProtoMessage() {}
 
 func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1122,7 @@ func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*ClusterAddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClusterAddLearnerRequest) GetNodeId() uint64 {
@@ -987,7 +1157,7 @@ type ClusterPromoteRequest struct {
 
 func (x *ClusterPromoteRequest) Reset() {
 	*x = ClusterPromoteRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1169,7 @@ func (x *ClusterPromoteRequest) String() string {
 func (*ClusterPromoteRequest) ProtoMessage() {}
 
 func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1182,7 @@ func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterPromoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterPromoteRequest) GetNodeId() uint64 {
@@ -1041,7 +1211,7 @@ type ClusterRemoveRequest struct {
 
 func (x *ClusterRemoveRequest) Reset() {
 	*x = ClusterRemoveRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1223,7 @@ func (x *ClusterRemoveRequest) String() string {
 func (*ClusterRemoveRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1236,7 @@ func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterRemoveRequest) GetNodeId() uint64 {
@@ -1093,7 +1263,7 @@ type ClusterTransferLeaderRequest struct {
 
 func (x *ClusterTransferLeaderRequest) Reset() {
 	*x = ClusterTransferLeaderRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1275,7 @@ func (x *ClusterTransferLeaderRequest) String() string {
 func (*ClusterTransferLeaderRequest) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1288,7 @@ func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterTransferLeaderRequest) GetNodeId() uint64 {
@@ -1139,7 +1309,7 @@ type ClusterTransferLeaderResponse struct {
 
 func (x *ClusterTransferLeaderResponse) Reset() {
 	*x = ClusterTransferLeaderResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1321,7 @@ func (x *ClusterTransferLeaderResponse) String() string {
 func (*ClusterTransferLeaderResponse) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1334,7 @@ func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterTransferLeaderResponse) GetHeader() *ResponseHeader {
@@ -1189,7 +1359,7 @@ type ClusterBackupRequest struct {
 
 func (x *ClusterBackupRequest) Reset() {
 	*x = ClusterBackupRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1371,7 @@ func (x *ClusterBackupRequest) String() string {
 func (*ClusterBackupRequest) ProtoMessage() {}
 
 func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1384,7 @@ func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupRequest.ProtoReflect.Descriptor instead.
 func (*ClusterBackupRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type ClusterBackupResponse struct {
@@ -1238,7 +1408,7 @@ type ClusterBackupResponse struct {
 
 func (x *ClusterBackupResponse) Reset() {
 	*x = ClusterBackupResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1420,7 @@ func (x *ClusterBackupResponse) String() string {
 func (*ClusterBackupResponse) ProtoMessage() {}
 
 func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1433,7 @@ func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupResponse.ProtoReflect.Descriptor instead.
 func (*ClusterBackupResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterBackupResponse) GetHeader() *ResponseHeader {
@@ -1383,7 +1553,19 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\"\n" +
-	"\rsince_wall_ms\x18\x03 \x01(\x04R\vsinceWallMs\"\x81\x01\n" +
+	"\rsince_wall_ms\x18\x03 \x01(\x04R\vsinceWallMs\"\x1a\n" +
+	"\x18ClusterFileChecksRequest\"\x85\x01\n" +
+	"\x19ClusterFileChecksResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x122\n" +
+	"\amembers\x18\x02 \x03(\v2\x18.ringfence.v1.FileChecksR\amembers\"\xa4\x01\n" +
+	"\n" +
+	"FileChecks\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12&\n" +
+	"\x0fchecked_wall_ms\x18\x02 \x01(\x04R\rcheckedWallMs\x12\x1f\n" +
+	"\vinterval_ms\x18\x03 \x01(\x04R\n" +
+	"intervalMs\x12\x1a\n" +
+	"\bfindings\x18\x04 \x01(\x04R\bfindings\x12\x18\n" +
+	"\arepairs\x18\x05 \x01(\x04R\arepairs\"\x81\x01\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -1418,7 +1600,7 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x1a\n" +
 	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete2\xd2\x05\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete2\xb1\x06\n" +
 	"\aCluster\x12Q\n" +
 	"\x06Status\x12\".ringfence.v1.ClusterStatusRequest\x1a#.ringfence.v1.ClusterStatusResponse\x12T\n" +
 	"\aMembers\x12#.ringfence.v1.ClusterMembersRequest\x1a$.ringfence.v1.ClusterMembersResponse\x12Z\n" +
@@ -1428,7 +1610,9 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06Remove\x12\".ringfence.v1.ClusterRemoveRequest\x1a$.ringfence.v1.ClusterMembersResponse\x12i\n" +
 	"\x0eTransferLeader\x12*.ringfence.v1.ClusterTransferLeaderRequest\x1a+.ringfence.v1.ClusterTransferLeaderResponse\x12S\n" +
 	"\x06Backup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12X\n" +
-	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01B\rZ\v./ringfenceb\x06proto3"
+	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12]\n" +
+	"\n" +
+	"FileChecks\x12&.ringfence.v1.ClusterFileChecksRequest\x1a'.ringfence.v1.ClusterFileChecksResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_cluster_proto_rawDescOnce sync.Once
@@ -1442,58 +1626,65 @@ func file_ringfence_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_cluster_proto_rawDescData
 }
 
-var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_ringfence_v1_cluster_proto_goTypes = []any{
 	(*ClusterStatusRequest)(nil),          // 0: ringfence.v1.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil),         // 1: ringfence.v1.ClusterStatusResponse
 	(*MemberStatus)(nil),                  // 2: ringfence.v1.MemberStatus
 	(*PeerLink)(nil),                      // 3: ringfence.v1.PeerLink
 	(*Alarm)(nil),                         // 4: ringfence.v1.Alarm
-	(*Member)(nil),                        // 5: ringfence.v1.Member
-	(*ClusterMembersRequest)(nil),         // 6: ringfence.v1.ClusterMembersRequest
-	(*ClusterMembersResponse)(nil),        // 7: ringfence.v1.ClusterMembersResponse
-	(*ClusterAddLearnerRequest)(nil),      // 8: ringfence.v1.ClusterAddLearnerRequest
-	(*ClusterPromoteRequest)(nil),         // 9: ringfence.v1.ClusterPromoteRequest
-	(*ClusterRemoveRequest)(nil),          // 10: ringfence.v1.ClusterRemoveRequest
-	(*ClusterTransferLeaderRequest)(nil),  // 11: ringfence.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 12: ringfence.v1.ClusterTransferLeaderResponse
-	(*ClusterBackupRequest)(nil),          // 13: ringfence.v1.ClusterBackupRequest
-	(*ClusterBackupResponse)(nil),         // 14: ringfence.v1.ClusterBackupResponse
-	(*ResponseHeader)(nil),                // 15: ringfence.v1.ResponseHeader
-	(Consistency)(0),                      // 16: ringfence.v1.Consistency
+	(*ClusterFileChecksRequest)(nil),      // 5: ringfence.v1.ClusterFileChecksRequest
+	(*ClusterFileChecksResponse)(nil),     // 6: ringfence.v1.ClusterFileChecksResponse
+	(*FileChecks)(nil),                    // 7: ringfence.v1.FileChecks
+	(*Member)(nil),                        // 8: ringfence.v1.Member
+	(*ClusterMembersRequest)(nil),         // 9: ringfence.v1.ClusterMembersRequest
+	(*ClusterMembersResponse)(nil),        // 10: ringfence.v1.ClusterMembersResponse
+	(*ClusterAddLearnerRequest)(nil),      // 11: ringfence.v1.ClusterAddLearnerRequest
+	(*ClusterPromoteRequest)(nil),         // 12: ringfence.v1.ClusterPromoteRequest
+	(*ClusterRemoveRequest)(nil),          // 13: ringfence.v1.ClusterRemoveRequest
+	(*ClusterTransferLeaderRequest)(nil),  // 14: ringfence.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 15: ringfence.v1.ClusterTransferLeaderResponse
+	(*ClusterBackupRequest)(nil),          // 16: ringfence.v1.ClusterBackupRequest
+	(*ClusterBackupResponse)(nil),         // 17: ringfence.v1.ClusterBackupResponse
+	(*ResponseHeader)(nil),                // 18: ringfence.v1.ResponseHeader
+	(Consistency)(0),                      // 19: ringfence.v1.Consistency
 }
 var file_ringfence_v1_cluster_proto_depIdxs = []int32{
-	15, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
+	18, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
 	2,  // 1: ringfence.v1.ClusterStatusResponse.members:type_name -> ringfence.v1.MemberStatus
-	5,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
+	8,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
 	4,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
 	3,  // 4: ringfence.v1.MemberStatus.links:type_name -> ringfence.v1.PeerLink
-	16, // 5: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
-	15, // 6: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
-	5,  // 7: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
-	15, // 8: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
-	15, // 9: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 10: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
-	6,  // 11: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
-	8,  // 12: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
-	9,  // 13: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
-	10, // 14: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
-	11, // 15: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
-	13, // 16: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
-	13, // 17: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
-	1,  // 18: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
-	7,  // 19: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
-	7,  // 20: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
-	7,  // 21: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
-	7,  // 22: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
-	12, // 23: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
-	14, // 24: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
-	14, // 25: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
-	18, // [18:26] is the sub-list for method output_type
-	10, // [10:18] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	18, // 5: ringfence.v1.ClusterFileChecksResponse.header:type_name -> ringfence.v1.ResponseHeader
+	7,  // 6: ringfence.v1.ClusterFileChecksResponse.members:type_name -> ringfence.v1.FileChecks
+	19, // 7: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
+	18, // 8: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
+	8,  // 9: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
+	18, // 10: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
+	18, // 11: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 12: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
+	9,  // 13: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
+	11, // 14: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
+	12, // 15: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
+	13, // 16: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
+	14, // 17: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
+	16, // 18: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
+	16, // 19: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
+	5,  // 20: ringfence.v1.Cluster.FileChecks:input_type -> ringfence.v1.ClusterFileChecksRequest
+	1,  // 21: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
+	10, // 22: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 23: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 24: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 25: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
+	15, // 26: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
+	17, // 27: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
+	17, // 28: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
+	6,  // 29: ringfence.v1.Cluster.FileChecks:output_type -> ringfence.v1.ClusterFileChecksResponse
+	21, // [21:30] is the sub-list for method output_type
+	12, // [12:21] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_cluster_proto_init() }
@@ -1509,7 +1700,7 @@ func file_ringfence_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_cluster_proto_rawDesc), len(file_ringfence_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

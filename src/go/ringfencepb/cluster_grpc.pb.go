@@ -26,6 +26,7 @@ const (
 	Cluster_TransferLeader_FullMethodName = "/ringfence.v1.Cluster/TransferLeader"
 	Cluster_Backup_FullMethodName         = "/ringfence.v1.Cluster/Backup"
 	Cluster_StaleBackup_FullMethodName    = "/ringfence.v1.Cluster/StaleBackup"
+	Cluster_FileChecks_FullMethodName     = "/ringfence.v1.Cluster/FileChecks"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -61,6 +62,9 @@ type ClusterClient interface {
 	// Like Backup, but of the state that this member has applied. It needs no leader, and may lack
 	// acknowledged writes.
 	StaleBackup(ctx context.Context, in *ClusterBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterBackupResponse], error)
+	// Says when each member last checked its files, and what it found. The other members' figures
+	// are about a second old. It never waits for a leader.
+	FileChecks(ctx context.Context, in *ClusterFileChecksRequest, opts ...grpc.CallOption) (*ClusterFileChecksResponse, error)
 }
 
 type clusterClient struct {
@@ -169,6 +173,16 @@ func (c *clusterClient) StaleBackup(ctx context.Context, in *ClusterBackupReques
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_StaleBackupClient = grpc.ServerStreamingClient[ClusterBackupResponse]
 
+func (c *clusterClient) FileChecks(ctx context.Context, in *ClusterFileChecksRequest, opts ...grpc.CallOption) (*ClusterFileChecksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterFileChecksResponse)
+	err := c.cc.Invoke(ctx, Cluster_FileChecks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -202,6 +216,9 @@ type ClusterServer interface {
 	// Like Backup, but of the state that this member has applied. It needs no leader, and may lack
 	// acknowledged writes.
 	StaleBackup(*ClusterBackupRequest, grpc.ServerStreamingServer[ClusterBackupResponse]) error
+	// Says when each member last checked its files, and what it found. The other members' figures
+	// are about a second old. It never waits for a leader.
+	FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -235,6 +252,9 @@ func (UnimplementedClusterServer) Backup(*ClusterBackupRequest, grpc.ServerStrea
 }
 func (UnimplementedClusterServer) StaleBackup(*ClusterBackupRequest, grpc.ServerStreamingServer[ClusterBackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method StaleBackup not implemented")
+}
+func (UnimplementedClusterServer) FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FileChecks not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -387,6 +407,24 @@ func _Cluster_StaleBackup_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_StaleBackupServer = grpc.ServerStreamingServer[ClusterBackupResponse]
 
+func _Cluster_FileChecks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterFileChecksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).FileChecks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_FileChecks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).FileChecks(ctx, req.(*ClusterFileChecksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -417,6 +455,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeader",
 			Handler:    _Cluster_TransferLeader_Handler,
+		},
+		{
+			MethodName: "FileChecks",
+			Handler:    _Cluster_FileChecks_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -91,6 +91,11 @@ impl cluster_server::Cluster for Cluster {
         Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue }))
     }
 
+    async fn file_checks(&self, _: Request<v1::ClusterFileChecksRequest>) -> Reply<v1::ClusterFileChecksResponse> {
+        let members = self.members.file_checks().into_values().collect();
+        Ok(Response::new(v1::ClusterFileChecksResponse { header: header(&self.service, 0), members }))
+    }
+
     async fn members(&self, request: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {
         if let Freshness::Linearizable = freshness(request.into_inner().consistency, 0)? {
             // Clients check a member this way, which must not use up their rate.

@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use axum::{Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
 use ringfence_consensus::AlarmKind;
 use ringfence_metrics::Text;
-use ringfence_proto::{problems, v1::MemberStatus};
+use ringfence_proto::{
+    problems,
+    v1::{FileChecks, MemberStatus},
+};
 use ringfence_service::{
     account::{AccountSlot, id_of},
     alarms,
@@ -47,9 +50,23 @@ async fn metrics(State(account): State<AccountSlot>) -> impl IntoResponse {
         Some(account) => Members::new(account.clone()).other_statuses().await,
         None => Vec::new(),
     };
+    let checks = account.get().and_then(|account| account.node.file_checks().remove(&id_of(&status)));
     let mut process = Text::of_full_names();
     ringfence_metrics::process::write(&mut process);
-    ([("content-type", "text/plain; version=0.0.4")], text(&status, &lags, &others) + &process.finish())
+    let all = [text(&status, &lags, &others), checks.map(checks_text).unwrap_or_default(), process.finish()];
+    ([("content-type", "text/plain; version=0.0.4")], all.concat())
+}
+
+fn checks_text(checks: FileChecks) -> String {
+    let mut text = Text::default();
+    let seconds = |ms: u64| ms as f64 / 1000.0;
+    let help = "When this member last read all its files, in seconds since 1970.";
+    text.single("files_checked_timestamp_seconds", "gauge", help, seconds(checks.checked_wall_ms));
+    let help = "The time between two checks of the files; 0 if they are off.";
+    text.single("scrub_interval_seconds", "gauge", help, seconds(checks.interval_ms));
+    text.single("damage_findings_total", "counter", "Times that this member has found damaged files.", checks.findings);
+    text.single("damage_repairs_total", "counter", "Times that it has repaired them.", checks.repairs);
+    text.finish()
 }
 
 fn leads(status: &MemberStatus) -> bool {

@@ -298,8 +298,8 @@ struct PeerLink {
 /// A fault that a member has found, and that an operator must look at.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 struct Alarm {
-    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted` or
-    /// `nothing_commits`.
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted`, `damaged`,
+    /// `repaired` or `nothing_commits`.
     kind: String,
     /// Describes the fault and how to fix it.
     message: String,

@@ -133,11 +133,7 @@ fn target_for(target: &str, part: &str, place: &str) -> Option<String> {
 /// would block on a full pipe.
 fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        if let Some(error) = ringfence_raft::disk::damage_behind_panic() {
-            tracing::error!(%panic, "can't start: {error}");
-            ringfence_console::finish();
-            std::process::exit(crate::exit::CANNOT_START.into());
-        }
+        ringfence_raft::disk::stay_if_recovering();
         tracing::error!(%panic, "this is a bug in ringfenced, which ends now; please report it");
         complain(&format!("thread '{}' {panic}", std::thread::current().name().unwrap_or("<unnamed>")));
         let backtrace = Backtrace::capture();

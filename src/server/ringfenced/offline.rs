@@ -43,8 +43,9 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         },
         others: settings.members.iter().filter(|member| member.id != settings.node.id).cloned().collect(),
         revision_jump: matches.get_one("revision-jump").copied(),
+        skips_missing: matches.get_flag("skip-missing"),
     };
-    report_damage_behind_panics(file);
+    report_damage_behind_panics();
     match restore::restore(file, directory, &founding).inspect(warn_if_stale) {
         Ok(restored) if matches.get_flag("json") => say(&restored_object(&founding, &restored, directory).to_string()),
         Ok(restored) => {
@@ -60,7 +61,10 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn warn_if_stale(Restored { backup, .. }: &Restored) {
+fn warn_if_stale(Restored { backup, missing, .. }: &Restored) {
+    if !missing.is_empty() {
+        eprintln!("ringfenced: warning: writes are missing from the restored state, because {missing}");
+    }
     // Only backups name the version that wrote them.
     if backup.stale && backup.version.is_empty() {
         eprintln!(
@@ -83,6 +87,7 @@ pub fn readdress(matches: &ArgMatches) -> ExitCode {
         Err(error) => return wrong_configuration(&error),
     };
     let Some(directory) = settings.data_dir() else { return failed("the data directory is missing") };
+    report_damage_behind_panics();
     let members = match ringfence_raft::readdress::readdress(directory, &settings.node, &settings.members) {
         Ok(members) => members,
         Err(error) => return failed(&error.to_string()),
@@ -99,15 +104,11 @@ pub fn readdress(matches: &ArgMatches) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Installs a panic hook that reports a panic in sled as damage to the data directory `source`.
-fn report_damage_behind_panics(source: &Path) {
-    let (before, database) = (std::panic::take_hook(), source.join("log").join("db"));
+/// Installs a panic hook that lets a panic in sled count as damage.
+fn report_damage_behind_panics() {
+    let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if disk::damage_behind_panic().is_some() {
-            let next = "empty the new directory, and restore a backup or another member's directory";
-            failed(&format!("{}: it can't be opened: the database's own checks fail; {next}", database.display()));
-            std::process::exit(CANNOT_START.into());
-        }
+        disk::stay_if_recovering();
         before(panic);
     }));
 }
@@ -128,6 +129,7 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "backup_revision": restored.backup.revision,
         "backup_taken_wall_ms": restored.backup.taken_wall_ms,
         "backup_stale": restored.backup.stale,
+        "missing": Some(&restored.missing).filter(|missing| !missing.is_empty()).map(ToString::to_string),
         "users_without_password": restored.without_password,
     })
 }
@@ -139,7 +141,7 @@ fn is_from_etcd(restored: &Restored) -> bool {
 }
 
 fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) -> String {
-    let Restored { backup, revision, keys, sessions, without_password } = restored;
+    let Restored { backup, revision, keys, sessions, without_password, .. } = restored;
     let from = match is_from_etcd(restored) {
         true => format!("etcd, revision {}", backup.revision),
         false => {
@@ -288,7 +290,7 @@ fn report_lines(report: &Report) -> String {
     }
     let verdict = match (report.damage.is_empty(), report.refused) {
         (true, _) => "all of it is sound",
-        (false, true) => "damage was found, so a server refuses to start",
+        (false, true) => "damage was found, so a server refuses these files",
         (false, false) if report.quarantined => "it is quarantined, so a server starts but neither serves nor votes",
         (false, false) => "damage was found, but a server starts and has lost nothing",
     };

@@ -11,7 +11,7 @@ use ringfence_input::typed;
 use ringfence_listen::open_files;
 use ringfence_machine::threads;
 use ringfence_raft::{
-    Ending,
+    Ending, Stop,
     free_space::{enough, free_bytes, lacks_inodes},
     reclaim,
 };
@@ -195,9 +195,10 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
             tracing::info!(signal = name, "stopping; a second signal ends the process at once");
             Some(ExitCode::SUCCESS)
         }
-        Ending { message, full } = server.failed() => {
-            report_error(settings, &format!("can't go on: {message}"));
-            (!full).then_some(ExitCode::from(CANNOT_GO_ON))
+        Ending { message, stop } = server.failed() => {
+            let (what, code) = if stop == Stop::Refused { ("start", CANNOT_START) } else { ("go on", CANNOT_GO_ON) };
+            report_error(settings, &format!("can't {what}: {message}"));
+            (stop != Stop::Full).then_some(ExitCode::from(code))
         }
         never = announce(&server, loaded) => match never {},
     };

@@ -9,11 +9,9 @@ use std::{
 
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
 
-use super::lost_blocks;
+use super::{lost_blocks, uncached::BLOCK_BYTES_MAX};
 
 const PIECE_BYTES: usize = 4 << 20;
-/// A direct read's buffer, position and length must be multiples of the disk's block size.
-const BLOCK_BYTES_MAX: usize = 64 << 10;
 /// The kernel keeps a page while somebody reads it, so one difference proves nothing.
 const ATTEMPTS: usize = 3;
 const KEPT: &str =

@@ -8,11 +8,14 @@
 mod linux;
 #[cfg(target_os = "linux")]
 mod lost_blocks;
+mod uncached;
 
 use std::{
     fs::File,
     io::{self, ErrorKind},
 };
+
+pub use uncached::Uncached;
 
 /// Syncs a file, and replaces its cached pages with the disk's. Does nothing to a pipe or a
 /// terminal. The file must be open for reading, and its position stays. This call blocks, and reads

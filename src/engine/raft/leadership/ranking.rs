@@ -49,7 +49,7 @@ mod tests {
         let (now, mut table) = (Instant::now(), Table::default());
         let answer = |priority, disk_full| {
             let status = MemberStatus { disk_full, ..MemberStatus::default() };
-            Ok(Answer { status, start: 1, priority, asked: now, arrived: now })
+            Ok(Answer { status, start: 1, priority, file_checks: None, asked: now, arrived: now })
         };
         for (id, outcome) in [(1, answer(5, false)), (4, answer(9, true)), (5, Err("no answer".to_owned()))] {
             table.rows.entry(id).or_default().record(now, now, outcome);

@@ -125,7 +125,7 @@ async fn status(
     let answer = answer.map_err(|error| error.to_string())?;
     let status = answer.status.ok_or("the answer comes from a newer version")?;
     let (start, priority) = (answer.start, answer.leader_priority);
-    Ok(Box::new(Answer { status, start, priority, asked, arrived: Instant::now() }))
+    Ok(Box::new(Answer { status, start, priority, file_checks: answer.file_checks, asked, arrived: Instant::now() }))
 }
 
 /// `has_lost` says whether the last large ping was lost.

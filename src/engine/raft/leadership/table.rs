@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringfence_proto::v1::{MemberStatus, PeerLink};
+use ringfence_proto::v1::{FileChecks, MemberStatus, PeerLink};
 
 /// A member counts as unreached once calls have failed for this long. One failure isn't enough: the
 /// member may have restarted, which breaks the old connection.
@@ -44,6 +44,7 @@ pub struct Answer {
     /// Identifies the member's process.
     pub start: u64,
     pub priority: u32,
+    pub file_checks: Option<FileChecks>,
     pub asked: Instant,
     pub arrived: Instant,
 }

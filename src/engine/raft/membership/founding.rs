@@ -86,6 +86,9 @@ impl Founder {
     /// takes part in Raft, or when the node stops.
     pub async fn run(self) {
         let Parts { participation, stopping, settings, .. } = &*self.parts;
+        if participation.is_returning() {
+            return;
+        }
         if self.founders.len() == 1 && participation.stage() == Stage::Blank {
             // The cluster may already exist and have grown. If this founder has lost its disk, it
             // doesn't know the added members and can't ask them.

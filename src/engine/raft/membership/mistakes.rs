@@ -6,6 +6,7 @@ use ringfence_consensus::ReadIndexError;
 use super::readmission::Readmission;
 use crate::{
     admin::Administrator,
+    storage::{disk::Disk, repair::waiting::Repair},
     types::{Addresses, Vote},
 };
 
@@ -39,4 +40,9 @@ impl Readmission {
         self.send(id, addresses, vote, newest, start).await?;
         Ok(true)
     }
+}
+
+/// For `RepairWithoutBarrier`.
+pub async fn repair_at_once(disk: &Disk, repair: &Repair) {
+    let _ = repair.move_files(&disk.identity.member_file, &disk.identity.get().await);
 }

@@ -8,6 +8,7 @@ pub mod mistakes;
 pub mod participation;
 pub mod parts;
 pub mod readmission;
+mod repaired;
 pub mod replaced;
 pub mod restored;
 pub mod sender_check;

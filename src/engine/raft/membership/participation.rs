@@ -59,6 +59,8 @@ pub struct Participation {
     /// Whether the member is configured to join an existing cluster. Its settings then list no
     /// founders.
     joins: bool,
+    /// See [`Participation::is_returning`].
+    is_returning: bool,
     waits_for: Mutex<Option<String>>,
     /// The id of a caller that belongs to an existing cluster and contacted this member while this
     /// member wasn't taking part yet. 0 if there was no such caller.
@@ -93,12 +95,14 @@ impl Participation {
         if stage == Stage::Blank && (identity.origin.take().is_some() || !identity.disks.is_empty()) {
             disk.identity.change(|identity| (identity.origin, identity.disks) = (None, Vec::new())).await?;
         }
+        let is_returning = stage == Stage::Blank && identity.instance != 0;
         let participation = Self {
             stage: (stage as i32).into(),
             has_diverged: false.into(),
             start: random_id(),
             joins,
-            waits_for: Mutex::default(),
+            is_returning,
+            waits_for: is_returning.then(|| RETURNING.to_owned()).into(),
             contacted_by: AtomicU64::default(),
             quarantined_wall_ms: identity.quarantined_wall_ms,
             quarantine_reason: Some(identity.quarantine_reason).filter(|reason| !reason.is_empty()).into(),
@@ -123,6 +127,12 @@ impl Participation {
 
     pub fn is_new(&self) -> bool {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
+    }
+
+    /// Whether this member has started with an empty disk that knows its cluster's instance, as in
+    /// a [repair](crate::storage::repair). Only a readmission by that instance lets it take part.
+    pub fn is_returning(&self) -> bool {
+        self.is_returning
     }
 
     /// Whether this member doesn't take part yet.
@@ -255,7 +265,10 @@ impl Participation {
         }
         // A leader that runs an older version can't readmit members. So a joining member accepts
         // that leader's log without readmission, as older versions did.
-        if self.is_new() && self.joins && sender.is_some_and(|sender| !sender.readmits) {
+        let joins = self.joins && !self.is_returning;
+        #[cfg(madsim)]
+        ringfence_probes::plant!(RepairAsJoin => let joins = self.joins || self.is_returning);
+        if self.is_new() && joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());
         }
@@ -284,7 +297,8 @@ impl Participation {
     /// If the member needs to be readmitted, but the snapshot is an ordinary one, or was meant for
     /// an earlier run of the member.
     pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
-        if self.is_arriving() && sent.readmits == self.start {
+        let is_own_instance = sent.sender.is_some_and(|sender| sender.instance == self.identity.instance.get());
+        if self.is_arriving() && sent.readmits == self.start && (is_own_instance || !self.is_returning) {
             sent.sender.inspect(|sender| self.note_contact(sender.node));
             return Ok(true);
         }
@@ -331,6 +345,9 @@ impl Participation {
 
 /// The default reason for not taking part, used until a more specific one is known.
 const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";
+/// The same for a member that repairs itself.
+const RETURNING: &str = "this member's files were damaged: it takes part once the leader has sent it everything, for which \
+    a majority without this member must run";
 /// The same for a restored member.
 const RESTORED: &str = "this member was restored: it first agrees with the other members on one cluster";
 /// The reason why a quarantined member refuses calls.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft_rt::WatchReceiver as _;
+use parking_lot::Mutex;
+use ringfence_proto::v1::FileChecks;
 use ringfence_replica::Stopping;
 use tonic::Status;
 
@@ -11,6 +13,7 @@ use super::{participation::Participation, sender_check::Admission};
 use crate::{
     NodeSettings,
     admin::Administrator,
+    failure::Failure,
     handle::Raft,
     leadership::eligibility::Eligibility,
     network::{forward::Forwarder, pool::Pool, transfers::Transfers},
@@ -29,6 +32,8 @@ pub struct Parts {
     pub administrator: Administrator,
     pub eligibility: Arc<Eligibility>,
     pub stopping: Stopping,
+    pub failure: Arc<Failure>,
+    pub file_checks: Mutex<FileChecks>,
 }
 
 impl Parts {

@@ -18,6 +18,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         disk::{self, Disk},
+        paths::Paths,
         snapshots::{Snapshots, files::RealFiles},
     },
 };
@@ -38,7 +39,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Removes the spare snapshots of a member that has stopped for lack of space. This call blocks.
 pub fn while_stopped(settings: &NodeSettings) {
     let DataPlace::Directory(directory) = &settings.data else { return };
-    let place = directory.join("snapshots");
+    let place = Paths::new(directory).snapshots();
     let remove = || {
         let _lock = disk::lock(directory).map_err(io::Error::other)?;
         let (snapshots, _) = Snapshots::open(Arc::new(RealFiles::open(&place)?), settings.cluster)?;
@@ -55,19 +56,23 @@ pub fn while_stopped(settings: &NodeSettings) {
 /// Starts the task, which runs until the node stops.
 pub(crate) fn start(parts: &Parts, replica: Arc<Replica>) {
     if parts.disk.free_space.is_bounded() {
-        let reclaimer = Reclaimer { raft: parts.raft.clone(), disk: parts.disk.clone(), replica };
+        let reclaimer = Reclaimer::new(parts, replica);
         let stopping = parts.stopping.clone();
         Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
     }
 }
 
-struct Reclaimer {
+pub(super) struct Reclaimer {
     raft: Raft,
     disk: Disk,
     replica: Arc<Replica>,
 }
 
 impl Reclaimer {
+    pub(super) fn new(parts: &Parts, replica: Arc<Replica>) -> Self {
+        Self { raft: parts.raft.clone(), disk: parts.disk.clone(), replica }
+    }
+
     async fn run(&self) {
         loop {
             Runtime::sleep(POLL_EVERY).await;
@@ -101,6 +106,12 @@ impl Reclaimer {
     }
 
     async fn round(&self) -> io::Result<()> {
+        self.trim().await?;
+        self.disk.log.shrink(self.disk.free_space.refresh().await).await
+    }
+
+    /// Writes a snapshot of all applied entries, keeps only that one, and purges the log up to it.
+    pub(super) async fn trim(&self) -> io::Result<()> {
         // Make room for the new snapshot first.
         self.keep_one_snapshot().await?;
         self.disk.free_space.refresh().await;
@@ -115,7 +126,7 @@ impl Reclaimer {
                 self.purge(covered).await?;
             }
         }
-        self.disk.log.shrink(self.disk.free_space.refresh().await).await
+        Ok(())
     }
 
     /// Returns whether the purge was done in time.
@@ -146,7 +157,7 @@ impl Reclaimer {
 }
 
 /// Waits for a step, at most for [`STEP_TIMEOUT`]. The next round makes up for a late one.
-async fn wait_for(is_done: impl Fn() -> bool + Send + Sync) {
+pub(super) async fn wait_for(is_done: impl Fn() -> bool + Send + Sync) {
     let done = async {
         while !is_done() {
             Runtime::sleep(POLL_EVERY / 10).await;

@@ -15,14 +15,21 @@ use ringfence_proto::storage as pb;
 
 use crate::{
     StartError,
-    failure::{is_disks_fault, is_full},
+    failure::is_disks_fault,
     storage::{
-        backends::{Flaw, Mark, disk::DiskEngine, layout},
+        backends::{
+            Flaw, Mark, layout,
+            recovery::{self, Recovered},
+            replacement,
+        },
         disk::{
-            self, directory, misplaced,
+            self, directory,
+            examination::{unsteady, until_readings_agree},
+            misplaced,
             verdict::{self, Contents, Verdict},
         },
         log_store::scan::{self, Scan},
+        paths::{Paths, RESTORING, SNAPSHOTS},
         snapshots::{SUFFIX, files::reload, format},
     },
 };
@@ -30,8 +37,8 @@ use crate::{
 /// Advice for a directory on which a server refuses to start.
 pub const REPLACE: &str = crate::errors::REMEDY;
 /// Advice for a damaged snapshot when another snapshot is intact.
-const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and renames this file when it \
-                     writes the next snapshot. Check the disk";
+const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and then renames this file and \
+                     writes a new one. Check the disk";
 /// Advice for a quarantined member's directory.
 const QUARANTINE: &str = "move the directory away, and start the member with an empty one. Keep this one: it may hold \
                           acknowledged writes that the cluster has lost";
@@ -117,7 +124,7 @@ pub struct Report {
 /// See [`CheckError`]. Damage is listed in the report, not returned as an error.
 ///
 /// # Panics
-/// sled panics on some kinds of damage. Call this function in a separate process.
+/// sled panics on some kinds of damage. See [`disk::stay_if_recovering`].
 pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
     examine(directory, copies).map(|examined| examined.report)
 }
@@ -125,7 +132,7 @@ pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
 pub(crate) struct Examined {
     pub report: Report,
     /// The open copy of the log; `None` if the log is damaged.
-    pub log: Option<DiskEngine>,
+    pub log: Option<Recovered>,
     /// The directory's lock file, which keeps servers from starting on the directory.
     pub lock: Option<File>,
 }
@@ -133,29 +140,40 @@ pub(crate) struct Examined {
 /// Checks a directory like [`check`]. Also returns the directory's lock and the open log, for a
 /// caller that reads the data afterwards.
 pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
-    let own = contents(directory)?;
+    let damage = |read: &Result<Examined, CheckError>| {
+        read.as_ref().ok().filter(|read| read.report.refused).map(|read| read.report.damage.clone())
+    };
+    until_readings_agree(|| read_once(directory, copies), damage)
+        .unwrap_or_else(|| Err(CheckError::of(directory, unsteady())))
+}
+
+fn read_once(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
+    let (own, paths) = (contents(directory)?, Paths::new(directory));
     let lock = lock(directory)?;
     let mut report = Report::default();
-    if own.contains(&directory::RESTORING) {
+    if own.contains(&RESTORING) {
         let what = "a restore into this directory was cut off".to_owned();
         let next = "empty the directory, and restore again";
-        report.damage.push(Damage { file: directory.join(directory::RESTORING), what, next });
+        report.damage.push(Damage { file: paths.restoring(), what, next });
         return Ok(Examined { report: Report { refused: true, ..report }, log: None, lock });
     }
-    disk::expect_link_targets(directory)?;
-    report.copied_bytes = copy_log(directory, copies)?;
-    let log = match unless_disk_fails(directory, verdict::expect_files(directory))? {
-        Ok(()) => unless_disk_fails(copies, read_log(&copies.join("log"), &mut report))?,
-        Err(missing) => Err(missing),
+    disk::expect_link_targets(&paths)?;
+    let log = verdict::expect_files(&paths).and_then(|()| read_log(&paths, copies, &mut report));
+    let log = match log {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+            Err(Flaw::new(&paths.log().db(), &error.to_string()))
+        }
+        Err(error) => Err(Flaw::of(&error, &paths.log().db()).ok_or_else(|| CheckError::of(directory, error))?),
+        Ok(log) => Ok(log),
     };
-    let unreadable = if own.contains(&"snapshots") { check_snapshots(directory, &mut report)? } else { Vec::new() };
+    let unreadable = if own.contains(&SNAPSHOTS) { check_snapshots(&paths, &mut report)? } else { Vec::new() };
     let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
     let verdict = match &log {
         Ok((_, identity, scan)) => {
             let contents = Contents { identity: identity.as_ref(), log: scan, covered, unreadable: unreadable.last() };
             contents.verdict(directory)
         }
-        Err(error) => Verdict::Refused(in_original(error, copies, directory)),
+        Err(flaw) => Verdict::Refused(flaw.clone()),
     };
     report.unused = verdict == Verdict::Empty;
     if report.unused {
@@ -180,14 +198,6 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
     Ok(Examined { report, log: log.ok().map(|(engine, ..)| engine), lock })
 }
 
-/// Ends the check if the disk of `place` fails or is full, which says nothing about the data.
-fn unless_disk_fails<T>(place: &Path, read: io::Result<T>) -> Result<io::Result<T>, CheckError> {
-    match read {
-        Err(error) if is_disks_fault(&error) || is_full(&error) => Err(CheckError::of(place, error)),
-        read => Ok(read),
-    }
-}
-
 /// Returns the names of the files and subdirectories that a member created in the directory.
 fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     let not_data = |what: &str| CheckError::NotData { path: directory.to_owned(), what: what.to_owned() };
@@ -210,19 +220,10 @@ fn expect_in_place(directory: &Path) -> Result<(), CheckError> {
     Err(CheckError::NotData { path: directory.to_owned(), what })
 }
 
-/// Converts an error about the log's temporary copy into a `Flaw` that names the original file
-/// instead of the copy.
-fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
-    let (copy, log) = (copies.join("log"), directory.join("log"));
-    let flaw = Flaw::of(error, &log.join("db")).unwrap_or_else(|| Flaw::new(&log.join("db"), &error.to_string()));
-    let rename = |text: String| text.replace(&copy.display().to_string(), &log.display().to_string());
-    Flaw { file: rename(flaw.file.display().to_string()).into(), what: rename(flaw.what) }
-}
-
 /// Locks the directory so that no server starts during the check. Never creates the lock file: if
 /// that file doesn't exist, no server can be running.
 pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
-    let path = directory.join(directory::LOCK);
+    let path = Paths::new(directory).lock();
     let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(|error| CheckError::of(&path, error))?,
@@ -234,45 +235,13 @@ pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     }
 }
 
-/// Copies the log's files, skipping any that don't exist. Returns their total size in bytes.
-fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
-    layout::reload_all(&directory.join("log")).map_err(|error| CheckError::of(directory, error))?;
-    let mut bytes = 0;
-    for name in ["log", "log.tail", "log.synced"] {
-        let from = directory.join(name);
-        if layout::exists(&from).map_err(|error| CheckError::of(&from, error))? {
-            bytes += copy_all(&from, &copies.join(name))?;
-        }
-    }
-    Ok(bytes)
-}
-
-/// Copies a file, or a directory with its contents.
-fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
-    let at = |error| CheckError::of(from, error);
-    if !fs::metadata(from).map_err(at)?.is_dir() {
-        return copy_file(from, to);
-    }
-    fs::create_dir_all(to).map_err(at)?;
-    let mut bytes = 0;
-    for entry in fs::read_dir(from).map_err(at)? {
-        let entry = entry.map_err(at)?;
-        bytes += copy_all(&entry.path(), &to.join(entry.file_name()))?;
-    }
-    Ok(bytes)
-}
-
-fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
-    // Don't use `fs::copy`: it preserves permissions, and the copy must be writable even if the
-    // original is read-only.
-    let copied = File::open(from).and_then(|mut input| io::copy(&mut input, &mut File::create(to)?));
-    copied.map_err(|error| CheckError::of(from, error))
-}
-
-/// Opens the log's copy, and checks its marks and records.
-fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<pb::Identity>, Scan)> {
-    let engine = DiskEngine::open(copy)?;
-    let identity = scan::mark::<pb::Identity>(&engine, Mark::Identity)?;
+/// Recovers a copy of the log, and checks its marks and records.
+fn read_log(paths: &Paths, copies: &Path, report: &mut Report) -> io::Result<(Recovered, Option<pb::Identity>, Scan)> {
+    let copy = Paths::new(copies).log();
+    replacement::remove(&copy.folder)?;
+    report.copied_bytes = layout::look_up(&layout::current(paths)?.db())?.map_or(0, |file| file.len());
+    let engine = recovery::in_copy(paths, &copy)?;
+    let identity = scan::mark::<pb::Identity>(engine.log(), Mark::Identity)?;
     if let Some(identity) = &identity {
         if identity.format > disk::FORMAT {
             let (found, newest) = (identity.format, disk::FORMAT);
@@ -282,7 +251,7 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<
         (report.cluster, report.node) = (identity.cluster, identity.node);
         report.quarantined = identity.quarantined_wall_ms != 0;
     }
-    let scan = Scan::of(&engine)?;
+    let scan = Scan::of(engine.log())?;
     report.term = scan.vote.map_or(0, |vote| vote.leader_id.term);
     report.purged_index = scan.purged.map_or(0, |purged| purged.index);
     report.last_index = scan.end().unwrap_or(0);
@@ -292,8 +261,8 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<
 
 /// Adds the intact snapshots to the report, and returns the flaws of the damaged snapshots, oldest
 /// first.
-fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
-    let place = directory.join("snapshots");
+fn check_snapshots(paths: &Paths, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
+    let place = paths.snapshots();
     let at = |error| CheckError::of(&place, error);
     let mut names = Vec::new();
     for entry in fs::read_dir(&place).map_err(at)? {
@@ -306,6 +275,9 @@ fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, C
         match check_snapshot(&file, report.cluster) {
             Ok(snapshot) => report.snapshots.push(Snapshot { name, ..snapshot }),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(at(error)),
+            Err(error) if error.raw_os_error().is_some() || is_disks_fault(&error) => {
+                return Err(CheckError::of(&file, error));
+            }
             Err(error) => damaged.push(Flaw::new(&file, &error.to_string())),
         }
     }

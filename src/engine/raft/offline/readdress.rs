@@ -14,16 +14,19 @@ use crate::{
     NodeSettings, StartError,
     admin::members_in,
     codec,
+    errors::start_error,
     storage::{
         backends::{
             LogEngine, Mark, Write,
-            disk::{ATOMIC_RECORD_BYTES, DiskEngine},
+            disk::{ATOMIC_RECORD_BYTES, Candidate, DiskEngine},
+            layout,
         },
-        disk::{self, directory, verdict},
+        disk::{self, directory, examination::expect_own, verdict},
         log_store::{
             record,
             scan::{self, Scan},
         },
+        paths::Paths,
         snapshots::{
             SUFFIX,
             files::{Files, RealFiles},
@@ -39,18 +42,20 @@ const UNFINISHED: &str = "readdress.tmp";
 /// Gives the `listed` members their addresses in the directory of the member with these settings.
 /// Returns all members that the directory knows. This call blocks.
 pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Result<Vec<Member>, StartError> {
-    let at = |error| disk::start_error(path, error);
-    if !path.join("log").try_exists().map_err(at)? {
+    let (paths, at) = (Paths::new(path), |error| start_error(path, error));
+    if !layout::current(&paths).and_then(|log| layout::exists(&log.folder)).map_err(at)? {
         return Err(at(io::Error::other("it holds no member's data")));
     }
     let _lock = disk::lock(path)?;
-    let engine = verdict::expect_files(path).and_then(|()| DiskEngine::open(&path.join("log"))).map_err(at)?;
-    directory::give_all_to_owner(path).map_err(at)?;
-    if let Some(identity) = scan::mark::<pb::Identity>(&engine, Mark::Identity).map_err(at)? {
-        disk::expect_own(&identity, settings, path)?;
+    let candidate = verdict::expect_files(&paths).and_then(|()| Candidate::open(&paths)).map_err(at)?;
+    if let Some(identity) = scan::mark::<pb::Identity>(candidate.log(), Mark::Identity).map_err(at)? {
+        expect_own(&identity, settings, path)?;
     }
+    Scan::of(candidate.log()).map_err(at)?;
+    let engine = candidate.accept().map_err(at)?;
+    directory::give_all_to_owner(path).map_err(at)?;
     let mut all = in_log(&engine, listed).map_err(at)?;
-    all.extend(in_snapshots(&path.join("snapshots"), settings.cluster, listed).map_err(at)?);
+    all.extend(in_snapshots(&paths.snapshots(), settings.cluster, listed).map_err(at)?);
     let newest = all.into_iter().max_by_key(|stored| *stored.log_id()).unwrap_or_default();
     Ok(members_in(&newest))
 }

@@ -8,5 +8,6 @@ mod links;
 pub mod listen;
 mod merge;
 pub mod service;
+mod snapshots;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;

@@ -228,7 +228,8 @@ pub fn volume_bytes(place: &DataPlace) -> Option<u64> {
     Some(system.f_blocks.saturating_mul(system.f_frsize)).filter(|bytes| *bytes > 0)
 }
 
-fn free_at(path: &Path) -> io::Result<u64> {
+/// Like [`free_bytes`], for a directory.
+pub fn free_at(path: &Path) -> io::Result<u64> {
     let (path, system) = file_system(path)?;
     Ok(if has_inodes(&path, &system) { system.f_bavail.saturating_mul(system.f_frsize) } else { 0 })
 }

@@ -123,6 +123,15 @@ impl Growth {
     }
 }
 
+/// Returns a fraction of `whole` that differs between members: the member's id times the golden
+/// ratio, modulo 1. This spreads consecutive ids as evenly as possible (Knuth, The Art of Computer
+/// Programming, volume 3, section 6.4).
+pub fn share_of(member: u64, whole: u64) -> u64 {
+    const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+    let part = (u128::from(whole) * u128::from(member.wrapping_mul(GOLDEN))) >> u64::BITS;
+    u64::try_from(part).unwrap_or(whole)
+}
+
 /// Counts up to a limit.
 #[derive(Debug)]
 struct Count {
@@ -138,16 +147,12 @@ impl Count {
         Self { now: AtomicU64::new(0), max: max.into(), configured: max, is_scaled }
     }
 
-    /// Starts at a fraction of the limit. The fraction is the member's id times the golden ratio,
-    /// modulo 1. This spreads the starting points for consecutive ids as evenly as possible (Knuth,
-    /// The Art of Computer Programming, volume 3, section 6.4).
+    /// Starts at the member's [share](share_of) of the limit.
     fn start(&self, member: u64, in_log: u64) {
-        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
         let max = self.max();
-        let part = (u128::from(max) * u128::from(member.wrapping_mul(GOLDEN))) >> u64::BITS;
         // Stay below the limit, so that the next entry reaches it, and wakes the purging task.
         let in_log = if self.is_scaled { in_log.min(max.saturating_sub(1)) } else { 0 };
-        self.now.store(u64::try_from(part).unwrap_or(max).max(in_log), Ordering::Release);
+        self.now.store(share_of(member, max).max(in_log), Ordering::Release);
     }
 
     /// Moves a scaled limit. Returns true if the count has reached the new limit.

@@ -12,7 +12,8 @@ use std::{
 use ringfence_proto::storage::Identity;
 use tokio::sync::Mutex;
 
-use super::log_store::LogStore;
+use super::{log_store::LogStore, repair::member_file::MemberFile};
+use crate::types::StoredMembership;
 
 /// Draws an id, which is never 0.
 pub fn random_id() -> u64 {
@@ -54,13 +55,14 @@ pub struct StoredIdentity {
     newest: Arc<Mutex<Identity>>,
     pub instance: InstanceId,
     log: LogStore,
+    pub(crate) member_file: Arc<MemberFile>,
 }
 
 impl StoredIdentity {
-    pub fn new(identity: Identity, log: LogStore) -> Self {
+    pub(crate) fn new(identity: Identity, log: LogStore, member_file: Arc<MemberFile>) -> Self {
         let instance = InstanceId::default();
         instance.publish(&identity);
-        Self { newest: Arc::new(Mutex::new(identity)), instance, log }
+        Self { newest: Arc::new(Mutex::new(identity)), instance, log, member_file }
     }
 
     pub async fn get(&self) -> Identity {
@@ -71,8 +73,25 @@ impl StoredIdentity {
     pub async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let mut identity = self.newest.lock().await;
         change(&mut identity);
+        let changed = identity.clone();
+        self.change_member_file(move |file| file.note_identity(&changed)).await?;
         self.log.save_identity(identity.clone()).await?;
         self.instance.publish(&identity);
         Ok(())
+    }
+
+    /// Stores the voters of a configuration that this member has applied.
+    pub(crate) async fn note_voters(&self, applied: StoredMembership) -> io::Result<()> {
+        self.change_member_file(move |file| file.note_voters(&applied)).await
+    }
+
+    async fn change_member_file(&self, change: impl FnOnce(&MemberFile) + Send + 'static) -> io::Result<()> {
+        let file = self.member_file.clone();
+        // The simulated disk writes files instantly.
+        if cfg!(madsim) {
+            change(&file);
+            return Ok(());
+        }
+        ringfence_replica::blocking(move || change(&file)).await
     }
 }

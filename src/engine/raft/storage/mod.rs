@@ -7,9 +7,13 @@ pub mod free_space;
 pub mod growth;
 pub mod identity;
 pub mod log_store;
+pub mod pace;
+pub mod paths;
 pub mod progress;
 #[cfg(madsim)]
 pub mod read_log;
+pub mod repair;
 pub mod snapshots;
 pub mod stall;
 pub mod state_machine;
+pub mod stored_file;

@@ -196,7 +196,7 @@ async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() 
     let _ = nodes[at].node.propose(ringfence_core::Entry::default()).await;
     let ending = tokio::time::timeout(PATIENCE, failed).await.expect("the node goes on");
     let message = ending.message;
-    assert!(!ending.full, "{message}");
+    assert!(ending.stop != crate::Stop::Full, "{message}");
     assert!(message.contains("can't be written"), "{message}");
     nodes.remove(at).stop().await;
     plan.disks.disk(id).fail_syncs(false);

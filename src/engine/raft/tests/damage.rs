@@ -160,16 +160,10 @@ async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
                 Start::Votes { .. } => assert_eq!(found, intact, "{case}"),
                 Start::Waits => assert!(harm == Harm::Delete && parts.contains(&"log/db"), "{case}"),
                 Start::OfAnotherNode => assert_eq!(report.node, 2, "{case}"),
-                // A refused start must not change any files, except for sled's own, which sled
-                // repairs when it opens them.
                 Start::Refused => {
                     let kept = scratch();
                     image.write(kept.path());
-                    let [image, after] = [&kept, &directory].map(|place| {
-                        let mut image = Image::of(place.path());
-                        image.0.retain(|name, _| !name.starts_with("log/"));
-                        image
-                    });
+                    let [image, after] = [&kept, &directory].map(|place| Image::of(place.path()));
                     assert!(after == image, "the refusal changed files: {case}");
                 }
             }

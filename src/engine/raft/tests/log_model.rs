@@ -22,7 +22,7 @@ use super::{
 use crate::{
     DataPlace, LogStore, MemoryDisk,
     storage::{
-        backends::{LogEngine, Mark, Write},
+        backends::{LogEngine, Mark, ReadLog, Write},
         log_store::scan::Scan,
     },
     types::{Flushed, LogEntry, LogId},
@@ -52,6 +52,12 @@ impl LogEngine for Gated {
         self.engine.remove_some(indexes)
     }
 
+    fn disk_bytes(&self) -> u64 {
+        self.engine.disk_bytes()
+    }
+}
+
+impl ReadLog for Gated {
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         self.engine.read(indexes, bytes_max)
     }
@@ -62,10 +68,6 @@ impl LogEngine for Gated {
 
     fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
         self.engine.mark(mark)
-    }
-
-    fn disk_bytes(&self) -> u64 {
-        self.engine.disk_bytes()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The cluster's members: their statuses, and membership changes.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
@@ -104,6 +104,11 @@ impl Members {
         let mut peers = self.node.peers();
         let recent = |other: Member| peers.remove(&other.id).map(|answer| status_of(other, answer));
         self.node.members().into_iter().filter_map(recent).chain([self.own_status()]).collect()
+    }
+
+    /// Says, by node id, when each member that answers last checked its files.
+    pub fn file_checks(&self) -> BTreeMap<u64, v1::FileChecks> {
+        self.node.file_checks()
     }
 
     /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of

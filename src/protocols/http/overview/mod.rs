@@ -226,7 +226,7 @@ impl Overview {
             cluster_name: self.cluster_name.clone(),
             temporary: self.temporary,
             problems,
-            nodes: nodes::nodes(cluster.leader, &statuses, &roster),
+            nodes: nodes::nodes(cluster.leader, &statuses, &roster, &self.members.file_checks()),
             counts: Counts::default(),
             queues: Vec::new(),
             troubles,

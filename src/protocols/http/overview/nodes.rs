@@ -1,6 +1,8 @@
 //! Each member's current state, combined from its latest status and its recorded history.
 
-use ringfence_proto::v1::MemberStatus;
+use std::collections::BTreeMap;
+
+use ringfence_proto::v1::{FileChecks, MemberStatus};
 use ringfence_service::{
     account::id_of,
     history::{MemberState, Roster},
@@ -24,9 +26,20 @@ pub struct Node {
     behind_entries: Option<u64>,
     sync_p99_ms: Option<f64>,
     disk_total_bytes: Option<u64>,
+    /// When the member last checked its files for damage.
+    files_checked_wall_ms: Option<u64>,
+    /// How often it has found damage since its start.
+    damage_findings: Option<u64>,
+    /// How often it has repaired its files since its start.
+    damage_repairs: Option<u64>,
 }
 
-pub fn nodes(leader: Option<u64>, statuses: &[MemberStatus], roster: &Roster) -> Vec<Node> {
+pub fn nodes(
+    leader: Option<u64>,
+    statuses: &[MemberStatus],
+    roster: &Roster,
+    checks: &BTreeMap<u64, FileChecks>,
+) -> Vec<Node> {
     let committed = statuses.iter().map(|status| status.committed_index).max().unwrap_or(0);
     let node = |status: &MemberStatus| {
         let id = id_of(status);
@@ -38,6 +51,7 @@ pub fn nodes(leader: Option<u64>, statuses: &[MemberStatus], roster: &Roster) ->
             (false, Some((_, MemberState::Stopped))) => MemberState::Stopped,
             (false, _) => MemberState::Down,
         };
+        let checks = checks.get(&id);
         Node {
             id,
             state: state_name(state),
@@ -46,6 +60,9 @@ pub fn nodes(leader: Option<u64>, statuses: &[MemberStatus], roster: &Roster) ->
             behind_entries: status.reachable.then(|| committed.saturating_sub(status.applied_index)),
             sync_p99_ms: record.filter(|_| status.reachable).and_then(|record| record.sync_p99_ms),
             disk_total_bytes: record.and_then(|record| record.disk_total_bytes),
+            files_checked_wall_ms: checks.map(|checks| checks.checked_wall_ms),
+            damage_findings: checks.map(|checks| checks.findings),
+            damage_repairs: checks.map(|checks| checks.repairs),
         }
     };
     statuses.iter().map(node).collect()

@@ -130,6 +130,8 @@ fn alarm(id: u64, alarm: &Alarm) -> Trouble {
         Some(AlarmKind::Differs) => (Critical, format!("The state of node {id} differs from the leader's")),
         Some(AlarmKind::NothingCommits) => (Critical, format!("Node {id} commits nothing")),
         Some(AlarmKind::LogReverted) => (Critical, format!("Node {id} saw a member's log go back")),
+        Some(AlarmKind::Damaged) => (Critical, format!("Node {id} has damaged files")),
+        Some(AlarmKind::Repaired) => (Warning, format!("Node {id} has repaired damaged files")),
         Some(AlarmKind::OtherInstance) => (Warning, format!("Node {id} met another cluster of the same name")),
         Some(AlarmKind::UnsafeFounding) => (Warning, format!("Node {id} could found a second cluster")),
         Some(AlarmKind::ClockSkew) => (Warning, format!("The clock of node {id} differs from the others'")),

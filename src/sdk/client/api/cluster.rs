@@ -46,6 +46,13 @@ impl Cluster {
         Ok((cluster_status(answer.clone()), answer.members))
     }
 
+    /// Says when each member last checked its files. Only for the `ringfence` command.
+    #[doc(hidden)]
+    pub async fn file_checks(&self) -> Result<Vec<v1::FileChecks>> {
+        let plan = self.client.read("file checks");
+        Ok(self.client.call(plan, v1::ClusterFileChecksRequest {}).await?.body.members)
+    }
+
     /// The members of the cluster.
     ///
     /// # Errors

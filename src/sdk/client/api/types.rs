@@ -475,8 +475,8 @@ pub struct PeerLink {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Alarm {
-    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted` or
-    /// `nothing_commits`. Later servers may add more.
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted`, `damaged`,
+    /// `repaired` or `nothing_commits`. Later servers may add more.
     pub kind: String,
     /// Describes the fault and how to fix it.
     pub message: String,

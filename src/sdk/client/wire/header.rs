@@ -51,6 +51,7 @@ has_header!(
     ElectionProclaimResponse,
     ElectionLeaderResponse,
     WatchResponse,
+    ClusterFileChecksResponse,
     ClusterStatusResponse,
     ClusterMembersResponse,
     ClusterTransferLeaderResponse,

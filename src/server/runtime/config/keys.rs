@@ -138,6 +138,8 @@ pub const KEYS: &[Key] = &[
         "Log entries to keep before a snapshot, so that a slightly lagging member can catch up from the log",
     ),
     key("disk_reserve_bytes", "BYTES", "Minimum free disk space; below it, the member accepts no writes"),
+    key("scrub_interval_ms", "MS", "Time between two checks of this member's files for damage; 0 turns them off"),
+    key("self_repair", "BOOL", "After a start on damaged files, keep them and get the leader's state; on by default"),
     key("history_bytes", "BYTES", "Maximum total size of the old versions of keys that are kept"),
     key(
         "state_bytes_max",

@@ -33,8 +33,8 @@ backup there. Start them together: they form one cluster, and become voters by t
 to serve. A restored member that reaches nobody for founding_wait_ms serves alone.
 The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
 
-FILE may also be the data directory of a stopped member, or a copy of a running member's. It isn't changed. Its log is applied as far as
-it can be read, committed or not.
+FILE may also be the data directory of a stopped member, or a copy of a running member's. It isn't changed. Its log is applied up to the
+first entry that can't be read, committed or not. A warning names the missing entries.
 
 The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: by at least
 1000000000, and at least to the microseconds since 1970. Check the clock first. Earlier history counts as compacted, sessions get their
@@ -96,6 +96,12 @@ pub fn restore() -> Command {
                 .value_name("NUMBER")
                 .value_parser(revision_jump)
                 .help("Jump exactly this far ahead of the backup's revision, regardless of the clock"),
+        )
+        .arg(
+            Arg::new("skip-missing")
+                .long("skip-missing")
+                .action(clap::ArgAction::SetTrue)
+                .help("If a damaged log lacks entries, also apply the intact ones after the gap"),
         )
         .arg(json());
     with_keys(command)

@@ -22,6 +22,9 @@ const HISTORY_BYTES: u64 = 64 << 20;
 /// healthy disk or network takes.
 const SLOW_REQUEST_MS: u64 = 1000;
 
+/// A year. An operator who wants fewer checks can switch them off.
+const SCRUB_INTERVAL_MS_MAX: u64 = 365 * 24 * 3_600_000;
+
 /// A lone founder with an empty disk waits for this many election timeouts before it founds a
 /// cluster. This member may have led a larger cluster before it lost its disk. In that case, the
 /// other members need time to elect a new leader, which then contacts this member.
@@ -189,6 +192,8 @@ impl Settings {
             ms("election_timeout_ms_min", 30..=60_000).unwrap_or(node.election_timeout_ms_min);
         node.election_timeout_ms_max =
             ms("election_timeout_ms_max", 31..=120_000).unwrap_or(node.election_timeout_ms_max);
+        let scrub_interval_ms = ms("scrub_interval_ms", 0..=SCRUB_INTERVAL_MS_MAX);
+        node.scrub_interval = scrub_interval_ms.map_or(node.scrub_interval, Duration::from_millis);
         let elections_ms = FOUNDING_WAIT_ELECTIONS * node.election_timeout_ms_max;
         node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
         node.leader_priority = reader.number("leader_priority", 0..=100, "").map_or(0, |priority| priority as u32);
@@ -199,6 +204,7 @@ impl Settings {
         node.keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "").unwrap_or(node.keep_entries);
         node.disk_reserve_bytes =
             reader.number("disk_reserve_bytes", 1 << 20..=1 << 40, " of bytes").unwrap_or(node.disk_reserve_bytes);
+        node.self_repair = reader.flag("self_repair").unwrap_or(node.self_repair);
         settings.fit_volume(snapshot_bytes, reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes"));
         settings.state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
         settings.most_each = reader.most_each();

@@ -47,6 +47,8 @@ impl Settings {
             ("snapshot_bytes", self.node.snapshot_bytes.to_string()),
             ("keep_entries", self.node.keep_entries.to_string()),
             ("disk_reserve_bytes", self.node.disk_reserve_bytes.to_string()),
+            ("scrub_interval_ms", self.node.scrub_interval.as_millis().to_string()),
+            ("self_repair", self.node.self_repair.to_string()),
             ("history_bytes", self.history_bytes.to_string()),
             ("slow_request_ms", self.slow_request_ms.to_string()),
             ("traces_per_second", self.traces_per_second.to_string()),

@@ -10,8 +10,6 @@ use parking_lot::Mutex;
 use ringfence_consensus::Leadership;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
-#[cfg(not(madsim))]
-use ringfence_service::audit::{Claims, Trail};
 use ringfence_service::{
     Callers, Member, Service,
     account::{Account, AccountSlot},
@@ -28,6 +26,11 @@ use ringfence_service::{
     spilling,
     state_bound::StateBound,
     watch::Hub,
+};
+#[cfg(not(madsim))]
+use ringfence_service::{
+    audit::{Claims, Trail},
+    identity::Issuer,
 };
 use tokio::time::{Instant, timeout};
 
@@ -186,6 +189,28 @@ fn begin_audit(settings: &Settings, replica: &Arc<Replica>) -> Result<Option<Tra
     Ok(Some(trail))
 }
 
+/// Creates the authenticator, and writes the machine token. A directory with damaged files gets its
+/// token only once they have moved aside.
+#[cfg(not(madsim))]
+fn identities(jwt: Option<Issuer>, settings: &Settings, node: &Node, stopping: &Stopping) -> Identities {
+    let identities = Identities::new(jwt);
+    let Some(directory) = settings.data_dir() else { return identities };
+    let write_token = identities.machine_token_writer(directory.clone());
+    if !node.awaits_repair() {
+        write_token();
+        return identities;
+    }
+    let (node, stopping) = (node.clone(), stopping.clone());
+    let write_later = async move {
+        while node.awaits_repair() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        ringfence_replica::blocking(write_token).await
+    };
+    spawn(async move { stopping.run(write_later).await });
+    identities
+}
+
 /// Starts raft, which founds the cluster unless this member joins one.
 async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forwarded) -> Result<Node, StartError> {
     let joins = settings.join || settings.members.is_empty();
@@ -230,7 +255,7 @@ impl Server {
         let (ports, address) = open_ports(&settings, &slot).await?;
 
         #[cfg(not(madsim))]
-        let jwt = settings.jwt.as_ref().map(ringfence_service::identity::Issuer::new).transpose()?;
+        let jwt = settings.jwt.as_ref().map(Issuer::new).transpose()?;
 
         #[cfg(not(madsim))]
         let trail = begin_audit(&settings, &replica)?;
@@ -284,7 +309,7 @@ impl Server {
         spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
         spawn(keeper.clone().run(account.node.clone(), stopping.clone()));
         #[cfg(not(madsim))]
-        let identities = Identities::new(jwt, settings.data_dir());
+        let identities = identities(jwt, &settings, &node, &stopping);
         #[cfg(madsim)]
         let identities = Identities::default();
         let callers = Callers::new(member, bounds, trail, identities);

@@ -65,8 +65,14 @@ impl Scene {
             each_tick(self);
             let now = self.now;
             for (id, peer) in (2..).zip(self.peers.clone()) {
-                let answer =
-                    peer.map(|(status, priority, start)| Answer { status, priority, start, asked: now, arrived: now });
+                let answer = peer.map(|(status, priority, start)| Answer {
+                    status,
+                    priority,
+                    start,
+                    file_checks: None,
+                    asked: now,
+                    arrived: now,
+                });
                 let row = self.table.rows.entry(id).or_default();
                 row.unanswered_since.get_or_insert(now);
                 row.record(now, now, answer.ok_or_else(String::new));

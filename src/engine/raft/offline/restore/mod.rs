@@ -33,6 +33,7 @@ use crate::{
     storage::{
         backends::disk::DiskEngine,
         disk::{self, directory},
+        paths::{LOCK, Paths, RESTORING},
         snapshots::{files::RealFiles, format},
     },
 };
@@ -43,6 +44,7 @@ mod survivor;
 
 pub use error::RestoreError;
 use error::unreadable;
+pub use file_copy::Missing;
 
 /// The minimum jump beyond the backup's revision, unless the operator chooses a jump. A cluster
 /// that makes 20 000 changes a second needs 14 hours to use this many revisions.
@@ -59,6 +61,8 @@ pub struct Founding {
     /// How far the revision jumps ahead of the backup's. If `None`, the jump is computed from the
     /// wall clock.
     pub revision_jump: Option<u64>,
+    /// Whether the entries after a gap in a damaged log are applied too.
+    pub skips_missing: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +75,8 @@ pub struct Restored {
     pub sessions: u64,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
+    /// What a damaged or torn data directory is known to lack.
+    pub missing: Missing,
 }
 
 /// Creates a member's data directory from `file`. This call blocks.
@@ -81,7 +87,7 @@ pub struct Restored {
 pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Restored, RestoreError> {
     let input = open(file)?;
     let begun = Begun::in_directory(directory)?;
-    let (Found { header, state, without_password }, origin) = match read(file, input, directory, founding) {
+    let (Found { header, state, without_password }, origin, missing) = match read(file, input, directory, founding) {
         Ok(read) => read,
         Err(error) => {
             begun.take_back();
@@ -93,7 +99,7 @@ pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Res
     begun.finish().map_err(at)?;
     let stats = state.read(&Stats).unwrap_or_default();
     let (revision, keys, sessions) = (stats.revision, stats.keys, stats.sessions);
-    Ok(Restored { backup: header, revision, keys, sessions, without_password })
+    Ok(Restored { backup: header, revision, keys, sessions, without_password, missing })
 }
 
 const STANDARD_INPUT: &str = "-";
@@ -112,11 +118,16 @@ fn open(file: &Path) -> Result<File, RestoreError> {
 }
 
 /// Reads the new cluster's initial state from the backup.
-fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Result<(Found, Origin), RestoreError> {
+fn read(
+    file: &Path,
+    input: File,
+    directory: &Path,
+    founding: &Founding,
+) -> Result<(Found, Origin, Missing), RestoreError> {
     let file = name(file);
-    let found = match input.metadata().map_err(|error| unreadable(file.clone(), error))?.is_dir() {
-        true => survivor::read_directory(&file, directory)?,
-        false => find(input, directory).map_err(|error| unreadable(file.clone(), error))?,
+    let (found, missing) = match input.metadata().map_err(|error| unreadable(file.clone(), error))?.is_dir() {
+        true => survivor::read_directory(&file, directory, founding.skips_missing)?,
+        false => (find(input, directory).map_err(|error| unreadable(file.clone(), error))?, Missing::default()),
     };
     if found.header.cluster == founding.cluster {
         return Err(RestoreError::SameCluster(founding.cluster_name.clone()));
@@ -129,7 +140,7 @@ fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Resu
     // data. The leader would raise the level and generate the instance id too, but only after all
     // members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
-    Ok((Found { state, ..found }, origin))
+    Ok((Found { state, ..found }, origin, missing))
 }
 
 /// Returns a jump that raises the revision to at least the current time in microseconds since 1970.
@@ -188,7 +199,7 @@ impl<'a> Begun<'a> {
     fn in_directory(directory: &'a Path) -> Result<Self, RestoreError> {
         let at = |error| StartError::Io { path: directory.to_owned(), error };
         let made = directory::create(directory).map_err(at)?;
-        let marker = directory.join(directory::RESTORING);
+        let marker = directory.join(RESTORING);
         let marked = !marker.try_exists().map_err(at)?;
         if marked {
             refuse_contents(directory, marked)?;
@@ -215,7 +226,7 @@ impl<'a> Begun<'a> {
     /// Undoes the preparation. Call this only before any data has been written.
     fn take_back(self) {
         if !self.made.is_empty() {
-            let _ = fs::remove_file(self.directory.join(directory::LOCK));
+            let _ = fs::remove_file(self.directory.join(LOCK));
         }
         take_back(self.directory, &self.made, self.marked);
     }
@@ -223,7 +234,7 @@ impl<'a> Begun<'a> {
     /// Completes the restore by removing the marker.
     fn finish(self) -> io::Result<()> {
         directory::give_all_to_owner(self.directory)?;
-        fs::remove_file(self.directory.join(directory::RESTORING))?;
+        fs::remove_file(self.directory.join(RESTORING))?;
         sync(self.directory)
     }
 }
@@ -232,7 +243,7 @@ impl<'a> Begun<'a> {
 /// start and names the reason.
 fn take_back(directory: &Path, made: &[PathBuf], marked: bool) {
     if marked {
-        let _ = fs::remove_file(directory.join(directory::RESTORING)).and_then(|()| sync(directory));
+        let _ = fs::remove_file(directory.join(RESTORING)).and_then(|()| sync(directory));
     }
     made.iter().all(|made| fs::remove_dir(made).is_ok());
 }
@@ -241,7 +252,7 @@ fn take_back(directory: &Path, made: &[PathBuf], marked: bool) {
 /// that ended before it wrote anything.
 fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
     let (own, other) = directory::contents(path).map_err(|error| StartError::Io { path: path.to_owned(), error })?;
-    let written = own.iter().find(|name| ![directory::RESTORING, directory::LOCK].contains(name));
+    let written = own.iter().find(|name| ![RESTORING, LOCK].contains(name));
     if written.is_some() && !marked {
         return Err(StartError::HalfRestored { path: path.to_owned() }.into());
     }
@@ -252,10 +263,11 @@ fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
 }
 
 fn write(directory: &Path, founding: &Founding, origin: Origin, state: &State) -> io::Result<()> {
-    let files = Arc::new(RealFiles::open(&directory.join("snapshots"))?);
+    let paths = Paths::new(directory);
+    let files = Arc::new(RealFiles::open(&paths.snapshots())?);
     let disk =
         FirstDisk { cluster: founding.cluster, member: &founding.founder, others: &founding.others, origin, state };
-    disk.write(files, &DiskEngine::open(&directory.join("log"))?)
+    disk.write(files, &DiskEngine::open(&paths.log().folder)?)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -17,40 +17,37 @@ use ringfence_proto::storage::BackupHeader;
 
 use super::{
     error::{RestoreError, unreadable},
-    file_copy::{FileCopy, Replayed},
+    file_copy::{FileCopy, Missing, Replayed},
 };
 use crate::{
     offline::check::{self, Examined},
-    storage::{backends::LogEngine, log_store::scan::Scan, snapshots::format},
+    storage::{backends::ReadLog, log_store::scan::Scan, paths::Paths, snapshots::format},
     types::{LogId, Payload},
 };
 
 /// Reads the data directory `source` without changing it. The directory's log is copied into
 /// `scratch`.
-pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
-    // sled may panic on a torn copy, so don't let it try.
-    if let Some(found) = read_copy(source, true)? {
-        return Ok(found);
+pub fn read_directory(source: &Path, scratch: &Path, skips_missing: bool) -> Result<(Found, Missing), RestoreError> {
+    // A torn copy may pass the checks, although sled has dropped a part of it.
+    if let Some(salvaged) = salvage(source, true, skips_missing)? {
+        return Ok(salvaged);
     }
     match read_whole(source, scratch) {
-        Err(refusal @ RestoreError::Incomplete { .. }) => read_copy(source, false)?.ok_or(refusal),
-        read => read,
+        Err(refusal @ RestoreError::Incomplete { .. }) => salvage(source, false, skips_missing)?.ok_or(refusal),
+        read => Ok((read?, Missing::default())),
     }
 }
 
-/// Reads `source` as a file copy, if [`FileCopy::is_torn`] equals `is_torn`. A directory that isn't
-/// torn has no reason to lack entries, so it is taken only if it has them all.
-fn read_copy(source: &Path, is_torn: bool) -> Result<Option<Found>, RestoreError> {
+/// Reads `source` without sled, if [`FileCopy::is_torn`] equals `is_torn`.
+fn salvage(source: &Path, is_torn: bool, skips_missing: bool) -> Result<Option<(Found, Missing)>, RestoreError> {
     let _lock = check::lock(source)?;
     let Some(copy) = FileCopy::open(source).filter(|copy| copy.is_torn == is_torn) else { return Ok(None) };
-    let Some(Replayed { state, wall_ms, snapshot, .. }) = copy.replay().filter(|it| is_torn || it.is_complete) else {
-        return Ok(None);
-    };
-    let mut found = fs::metadata(snapshot.unwrap_or_else(|| source.join("log.synced")))
+    let Some(Replayed { state, wall_ms, snapshot, missing }) = copy.replay(skips_missing) else { return Ok(None) };
+    let mut found = fs::metadata(snapshot.unwrap_or_else(|| Paths::new(source).marker()))
         .and_then(|file| found(copy.identity.cluster, copy.identity.node, &file, state))
         .map_err(|error| unreadable(source.to_owned(), error))?;
     found.header.taken_wall_ms = wall_ms.unwrap_or(found.header.taken_wall_ms);
-    Ok(Some(found))
+    Ok(Some((found, missing)))
 }
 
 /// Reads a directory on which its member could start.
@@ -65,12 +62,12 @@ fn read_whole(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
     let read = || {
         let (mut covered, mut state) = (None, State::default());
         if let Some(newest) = report.snapshots.last() {
-            let mut input = BufReader::new(File::open(source.join("snapshots").join(&newest.name))?);
+            let mut input = BufReader::new(File::open(Paths::new(source).snapshots().join(&newest.name))?);
             let (_, meta, snapshot) = format::read_any(&mut input)?;
             (covered, state) = (meta.last_log_id, snapshot);
         }
-        apply_log(&log, covered, &mut state)?;
-        found(report.cluster, report.node, &fs::metadata(source.join("log.synced"))?, state)
+        apply_log(log.log(), covered, &mut state)?;
+        found(report.cluster, report.node, &fs::metadata(Paths::new(source).marker())?, state)
     };
     read().map_err(|error| unreadable(source.to_owned(), error))
 }
@@ -81,7 +78,7 @@ pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
 }
 
 /// Applies the entries after `covered`, which is the last entry in the snapshot.
-fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
+fn apply_log(log: &dyn ReadLog, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
     // A crash during the installation of a leader's snapshot may leave old entries that the
     // snapshot supersedes. Those must not be applied.
     let mut is_superseded = false;

@@ -1,5 +1,6 @@
 //! The layout of a record in the [database](super::sled). A record is split into chunks. Each
-//! chunk's key consists of the record's index and the chunk's number.
+//! chunk's key consists of the record's index and the chunk's number. The marks have a tree of
+//! their own, and shorter keys.
 
 use std::io;
 
@@ -7,9 +8,14 @@ use bytes::{Bytes, BytesMut};
 
 /// The length of a key in the log's tree. A key is the record's index followed by the chunk's
 /// number, both big-endian.
-const KEY_BYTES: usize = 12;
+pub const KEY_BYTES: usize = 12;
 /// The size of the length prefix in a record's first chunk.
 pub const LENGTH_BYTES: usize = 4;
+
+/// The key in the marks tree that stores the number of the most recently begun batch.
+pub const NUMBER: &[u8] = b"syncs";
+/// The key in the marks tree that stores the log's random id.
+pub const ID: &[u8] = b"id";
 
 /// A record that is being reassembled from its chunks.
 #[derive(Default)]
@@ -79,6 +85,17 @@ pub fn parse_key(key: &[u8]) -> io::Result<(u64, u32)> {
     parsed.ok_or_else(|| {
         io::Error::new(io::ErrorKind::InvalidData, "tree log: a key is not an index and a chunk's number")
     })
+}
+
+/// The checksum that one key and its value contribute to the database's digest.
+pub fn checksum(key: &[u8], value: &[u8]) -> u32 {
+    if key == NUMBER {
+        return 0;
+    }
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(key);
+    hasher.update(value);
+    hasher.finalize()
 }
 
 /// The error for a record that lacks a part.

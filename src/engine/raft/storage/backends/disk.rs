@@ -9,47 +9,124 @@
 //!   digest.
 //! - If the database has an id, the marker exists. If the marker has an id, the database has the
 //!   same id.
-//! - An older release's [tail] file is kept until its batches are durable in the database, and the
-//!   marker is durable too.
+//! - An older release's [tail](super::tail) file is kept until its batches are durable in the
+//!   database, and the marker is durable too.
 
 use std::{
-    cell::RefCell,
     fs::{self, File},
     io,
     ops::Range,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub use super::sled::create;
 use super::{
-    Flaw, LogEngine, Mark, Write, beside,
+    Flaw, LogEngine, Mark, ReadLog, Write,
+    checking::{Durable, Opened},
     layout::{self, OpenFiles},
-    sled::Database,
+    recovery::{self, Recovered},
+    replacement,
+    sled::{COPY_SEGMENT_BYTES, Database, SEGMENT_BYTES, lock},
     sync_marker::{self, Marked, SyncMarker},
-    tail::{self, Tail},
 };
-use crate::storage::{disk::directory::give_all_to_owner, snapshots::files::sync_parent};
+use crate::{
+    failure::is_full,
+    storage::{
+        disk::directory::give_all_to_owner, free_space::free_at, pace::Pace, paths::Paths,
+        snapshots::files::sync_parent,
+    },
+};
 
 /// A record up to this size is one change in the database, so writing it over another such record
 /// is atomic.
 pub const ATOMIC_RECORD_BYTES: usize = super::sled::CHUNK_BYTES_MIN - super::chunks::LENGTH_BYTES;
+/// How long a vote waits for the marker's sync. On a slow disk, a second whole sync for each vote
+/// would outlast the election timeout.
+const VOTE_PATIENCE: Duration = Duration::from_millis(20);
+/// How long a clean stop waits for it.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 
-thread_local! {
-    /// The database that this thread is opening.
-    static OPENING: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+/// A log that can be read, but whose directory isn't accepted yet. Dropping it deletes its copy.
+pub struct Candidate {
+    paths: Paths,
+    recovered: Recovered,
+    /// `None` if sled has opened the log's own files. This is dropped after the database.
+    copy: Option<Copy>,
 }
 
-/// If this thread is opening a database, returns a `Flaw` that reports the current panic as damage
-/// to that database. sled panics at some kinds of damage, and release builds can't catch panics, so
-/// a panic hook must call this function.
-pub fn damage_behind_panic() -> Option<Flaw> {
-    OPENING.take().map(|path| Flaw::new(&path.join("db"), "it can't be opened: the database's own checks fail"))
+struct Copy {
+    paths: Paths,
+    /// sled's lock still detects a running server if the file named `lock` was deleted.
+    _original: File,
+}
+
+impl Drop for Copy {
+    fn drop(&mut self) {
+        // If this fails, the next start deletes the copy.
+        if layout::current(&self.paths).is_ok_and(|current| current == self.paths.log()) {
+            let _ = replacement::remove(&self.paths.log_copy().folder);
+        }
+    }
+}
+
+impl Candidate {
+    /// Recovers a copy of this directory's log. Recovers the log itself if the copy doesn't fit,
+    /// and creates it if it doesn't exist.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
+    /// disk.
+    pub fn open(paths: &Paths) -> io::Result<Self> {
+        replacement::finish(paths)?;
+        if let Some(file) = layout::look_up(&paths.log().db())? {
+            let copy = Copy { paths: paths.clone(), _original: lock(&paths.log())? };
+            replacement::remove(&paths.log_copy().folder)?;
+            if free_at(&paths.directory)? >= file.len() + 2 * SEGMENT_BYTES as u64 {
+                match recovery::in_copy(paths, &paths.log_copy()) {
+                    Err(error) if is_full(&error) => {}
+                    recovered => return Ok(Self { paths: paths.clone(), recovered: recovered?, copy: Some(copy) }),
+                }
+            }
+            tracing::warn!("the disk has no room for a copy of the log, so the log is recovered in place");
+        }
+        Ok(Self { paths: paths.clone(), recovered: recovery::in_place(paths)?, copy: None })
+    }
+
+    pub fn log(&self) -> &dyn ReadLog {
+        self.recovered.log()
+    }
+
+    /// Makes the recovered database the log. An older release's `log.tail` stays until
+    /// [`DiskEngine::remove_tail`].
+    pub fn accept(self) -> io::Result<DiskEngine> {
+        let Self { paths, mut recovered, copy } = self;
+        if let Some(marked) = recovered.first_marker {
+            sync_marker::write_durably(paths.marker(), marked)?;
+        }
+        if let Some(copy) = copy {
+            // sled looks for blobs under the copy's name.
+            let has_blobs = fs::read_dir(paths.log_copy().blobs())?.next().is_some();
+            if has_blobs || replacement::begin(&paths).is_err() {
+                drop((recovered, copy));
+                recovered = recovery::in_place(&paths)?;
+            } else {
+                replacement::finish(&paths)?;
+            }
+        }
+        let log = Log::of(&paths, recovered.database)?;
+        replacement::remove(&paths.log_replaced())?;
+        let engine = DiskEngine { log: Mutex::new(log), paths, bytes: AtomicU64::new(0) };
+        engine.measure();
+        Ok(engine)
+    }
 }
 
 pub struct DiskEngine {
@@ -57,7 +134,7 @@ pub struct DiskEngine {
     /// Also, sled rewrites pages during reads, and the write budget (rule 5 in `sled.rs`) must
     /// account for those writes.
     log: Mutex<Log>,
-    path: PathBuf,
+    paths: Paths,
     /// The file's size after the last sync. Status requests must not wait for the disk.
     bytes: AtomicU64,
 }
@@ -66,199 +143,85 @@ struct Log {
     database: Database,
     marker: SyncMarker,
     open_files: OpenFiles,
+    opened: Arc<Opened>,
+    /// The end of the marker's batch in sled's internal log.
+    position: u64,
+    /// Whether the current batch has a vote.
+    has_vote: bool,
 }
 
 impl Log {
+    /// Takes a durable database that is in the log's place.
+    fn of(paths: &Paths, database: Database) -> io::Result<Self> {
+        Ok(Self {
+            marker: SyncMarker::open(paths, database.batch())?,
+            open_files: OpenFiles::of(paths)?,
+            opened: Arc::new(Opened::of(paths, &database)?),
+            position: database.synced_bytes(),
+            has_vote: false,
+            database,
+        })
+    }
+
     /// Ends the current batch: makes the batch durable, and then records its number in the marker.
     fn sync(&mut self) -> io::Result<()> {
-        let Self { database, marker, .. } = self;
-        database.end_batch()?;
-        marker.note(Marked { number: database.number, id: database.id, digest: Some(database.digest) })
+        self.database.end_batch()?;
+        self.position = self.database.synced_bytes();
+        self.marker.note(self.database.batch())?;
+        if std::mem::take(&mut self.has_vote) {
+            self.marker.delayed_sync.hurry(VOTE_PATIENCE);
+        }
+        Ok(())
     }
 }
 
 impl DiskEngine {
-    /// Opens or creates the database in this directory. The parent directory must exist. If an
-    /// older release left a `log.tail` file, the batches in that file are copied into the database;
-    /// see [`Self::remove_tail`].
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
-    /// disk.
+    /// Opens or creates the log at `path`, which is `log` in a data directory, and accepts it
+    /// without a look at the directory's other files. Fails like [`Candidate::open`].
     pub fn open(path: &Path) -> io::Result<Self> {
-        layout::reload_all(path)?;
-        layout::expect_complete(path, None)?;
-        OPENING.set(Some(path.to_owned()));
-        let opened = Database::open(path);
-        OPENING.set(None);
-        let mut database = opened?;
-        let (marked, tail) = (Marked::read(path)?, Tail::open(path, database.number)?);
-        // Run these checks before writing any batch. Otherwise each refused start would raise the
-        // database's batch number, and the checks would eventually pass although data was lost.
-        expect_one_log(path, &database, tail.as_ref(), marked)?;
-        expect_all_batches(path, &database, tail.as_ref(), marked)?;
-        let mut marker = SyncMarker::open(path, marked)?;
-        if database.id.is_none() {
-            marker.note(marked.unwrap_or(Marked { number: 0, id: None, digest: Some(database.digest) }))?;
-            marker.sync()?;
-        }
-        if let Some(tail) = tail {
-            database.replay(tail.writes(), tail.last)?;
-        }
-        database.prepare()?;
-        remove_copy(path)?;
-        let log = Mutex::new(Log { database, marker, open_files: OpenFiles::of(path)? });
-        let engine = Self { log, path: path.to_owned(), bytes: AtomicU64::new(0) };
-        engine.measure();
-        Ok(engine)
+        Candidate::open(&Paths::new(path.parent().unwrap_or(path)))?.accept()
     }
 
     /// Reads the file's size, and remembers it.
     fn measure(&self) -> u64 {
-        let bytes = fs::metadata(self.path.join("db")).map_or(0, |file| file.len());
+        let bytes = fs::metadata(self.paths.log().db()).map_or(0, |file| file.len());
         self.bytes.store(bytes, Ordering::Relaxed);
         bytes
     }
 
-    /// Deletes an older release's `log.tail`, which [`Self::open`] has copied into the database.
-    /// Call this method only after the directory has passed all checks, so that a refused directory
-    /// keeps its files.
+    /// Deletes an older release's `log.tail`, whose batches are in the database now.
     pub fn remove_tail(&self) -> io::Result<()> {
-        let tail = beside(&self.path, tail::SUFFIX);
+        let tail = self.paths.tail();
         if !tail.try_exists()? {
             return Ok(());
         }
-        let mut log = self.log.lock();
-        log.sync()?;
-        log.marker.sync()?;
         fs::remove_file(&tail)?;
         tracing::info!("the entries of log.tail have moved into the log's database");
         sync_parent(&tail)
     }
-}
 
-/// Deletes the database beside the log: an unfinished copy, or the one that a copy has replaced.
-fn remove_copy(path: &Path) -> io::Result<()> {
-    let copy = beside(path, ".new");
-    if !copy.try_exists()? {
-        return Ok(());
-    }
-    // The exchange of the two names must be durable first.
-    sync_parent(path)?;
-    let file = File::options().write(true).open(copy.join("db"));
-    fs::remove_dir_all(&copy)?;
-    match file {
-        // sled may keep the file open for long, and with it the space.
-        Ok(file) if file.metadata()?.nlink() == 0 => file.set_len(0),
-        _ => Ok(()),
-    }
-}
-
-/// Checks that the tail and the marker belong to the database.
-fn expect_one_log(path: &Path, database: &Database, tail: Option<&Tail>, marked: Option<Marked>) -> Result<(), Flaw> {
-    let is_other = |id: u64| Some(id) != database.id;
-    let suffix = if tail.is_some_and(|tail| tail.ids.iter().copied().any(is_other)) {
-        tail::SUFFIX
-    } else if marked.and_then(|marked| marked.id).is_some_and(is_other) {
-        sync_marker::SUFFIX
-    } else {
-        return Ok(());
-    };
-    let what = format!("it doesn't belong to {}: one of them was replaced or cut short", path.join("db").display());
-    Err(Flaw::new(&beside(path, suffix), &what))
-}
-
-/// Checks that the log holds everything that was durable according to the marker.
-fn expect_all_batches(
-    path: &Path,
-    database: &Database,
-    tail: Option<&Tail>,
-    marked: Option<Marked>,
-) -> Result<(), Flaw> {
-    let (marker, last) = (beside(path, sync_marker::SUFFIX), tail.map_or(database.number, |tail| tail.last));
-    let Some(Marked { number, digest, .. }) = marked else {
-        // A missing marker is acceptable only in a new log. Releases that used `log.tail` wrote no
-        // marker until their second batch, so a log with a tail may have one batch and no marker.
-        if database.id.is_some() || last > u64::from(tail.is_some()) {
-            return Err(Flaw::new(&marker, "it is missing or damaged, so a lost end of the log would go unnoticed"));
-        }
-        return Ok(());
-    };
-    let (file, marker) = (path.join("db"), marker.display());
-    if last < number {
-        let lost = format!("the log ends with batch {last}, but {marker} says that batch {number} was durable");
-        return Err(match tail {
-            Some(tail) => Flaw::new(&tail.path, &format!("{lost}: this file or {} is damaged", file.display())),
-            None => Flaw::new(&file, &format!("{lost}: this file is damaged, cut short or an older copy")),
-        });
-    }
-    if last == number && tail.is_none() && digest != Some(database.digest) {
-        return Err(Flaw::new(&file, &format!("it is damaged: its contents differ from those that {marker} recorded")));
-    }
-    Ok(())
-}
-
-impl LogEngine for DiskEngine {
-    fn write(&self, writes: &[Write]) -> io::Result<()> {
-        self.log.lock().database.write(writes)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.log.lock().sync()?;
-        self.measure();
-        Ok(())
-    }
-
-    fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
-        let mut log = self.log.lock();
-        let next = log.database.remove_some(indexes.clone())?;
-        // Sync only after the purge's last slice of records is removed. The earlier removals become
-        // durable with the next batch, or when the write budget forces a sync.
-        if next == indexes.end {
-            log.sync()?;
-            self.measure();
-        }
-        Ok(next)
-    }
-
-    /// sled shortens its file only while it is being written to. So this copies the log into a new
-    /// database, and exchanges the two directories atomically. After a crash, either one is whole.
-    fn shrink(&self, first: u64, room: u64) -> io::Result<()> {
-        let (mut log, copy) = (self.log.lock(), beside(&self.path, ".new"));
-        if self.path.is_symlink() || !log.database.copy_fits(first, room.min(self.measure() / 2))? {
-            return Ok(());
-        }
+    /// Replaces the database with a copy of its records from index `first` on, which leaves the old
+    /// one as `log.old`. Fails like [`LogEngine::rewrite`].
+    fn replace(&self, log: &mut Log, first: u64, segment_bytes: usize) -> io::Result<io::Result<()>> {
         log.sync()?;
-        log.open_files.verify()?;
-        let give_to_owner = || self.path.parent().map_or(Ok(()), give_all_to_owner);
-        let exchange = || renameat_with(CWD, &copy, CWD, &self.path, RenameFlags::EXCHANGE).map_err(io::Error::from);
-        if let Err(error) = log.database.copy_to(&copy, first).and_then(|()| give_to_owner()).and_then(|()| exchange())
-        {
-            tracing::warn!(%error, "the log's file keeps its size, because it can't be replaced with a smaller copy");
-            return remove_copy(&self.path);
-        }
-        sync_parent(&self.path)?;
-        log.database = Database::open(&self.path)?;
-        log.open_files = OpenFiles::of(&self.path)?;
-        log.sync()?;
-        self.measure();
-        remove_copy(&self.path)?;
-        give_to_owner()
-    }
-
-    fn verify(&self) -> Result<(), Flaw> {
-        let mut log = self.log.lock();
-        log.open_files.verify()?;
-        let overwritten = if log.database.was_emptied() {
-            self.path.join("db")
-        } else if Marked::read(&self.path).is_ok_and(|found| found != log.marker.marked) {
-            beside(&self.path, sync_marker::SUFFIX)
-        } else {
-            return Ok(());
+        let (paths, place) = (&self.paths, self.paths.log_copy().folder);
+        let copied = replacement::remove(&place).and_then(|()| log.database.copy_to(&place, first, segment_bytes));
+        let copy = match copied.and_then(|copy| replacement::begin(paths).map(|()| copy)) {
+            Ok(copy) => copy,
+            Err(error) => return replacement::remove(&place).map(|()| Err(error)),
         };
-        Err(Flaw::new(&overwritten, "it was overwritten or cut short"))
+        replacement::finish(paths)?;
+        // A marker that was overwritten may be too long.
+        if layout::look_up(&paths.marker())?.is_some_and(|file| file.len() > sync_marker::BYTES) {
+            fs::remove_file(paths.marker())?;
+        }
+        *log = Log::of(paths, copy)?;
+        self.measure();
+        give_all_to_owner(&paths.directory).map(Ok)
     }
+}
 
+impl ReadLog for DiskEngine {
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         self.log.lock().database.read(indexes, bytes_max)
     }
@@ -269,6 +232,104 @@ impl LogEngine for DiskEngine {
 
     fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
         self.log.lock().database.mark(mark)
+    }
+}
+
+impl LogEngine for DiskEngine {
+    fn write(&self, writes: &[Write]) -> io::Result<()> {
+        let mut log = self.log.lock();
+        log.has_vote |= writes.iter().any(|write| matches!(write, Write::Mark { mark: Mark::Vote, .. }));
+        log.database.write(writes)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.log.lock().sync()?;
+        self.measure();
+        Ok(())
+    }
+
+    fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
+        let mut log = self.log.lock();
+        let next = match log.database.remove_some(indexes.clone()) {
+            // Nobody needs these records, and a rewrite leaves them behind.
+            Err(error) if Flaw::of(&error, &self.paths.log().db()).is_some() => {
+                log.database.has_met_damage = true;
+                indexes.end
+            }
+            removed => removed?,
+        };
+        // Sync only after the purge's last slice of records is removed. The earlier removals become
+        // durable with the next batch, or when the write budget forces a sync.
+        if next == indexes.end {
+            log.sync()?;
+            self.measure();
+        }
+        Ok(next)
+    }
+
+    /// sled shortens its file only while it is being written to, so this replaces the database.
+    fn shrink(&self, first: u64, room: u64) -> io::Result<()> {
+        let mut log = self.log.lock();
+        let fits = log.database.copy_fits(first, room.min(self.measure() / 2)).unwrap_or(false);
+        // Damage needs a rewrite, which keeps the evidence.
+        if !fits || self.paths.log().folder.is_symlink() || log.open_files.verify().is_err() {
+            return Ok(());
+        }
+        if let Err(error) = self.replace(&mut log, first, COPY_SEGMENT_BYTES)? {
+            tracing::warn!(%error, "the log's file keeps its size, because it can't be replaced with a smaller copy");
+        }
+        replacement::remove(&self.paths.log_replaced())
+    }
+
+    fn verify(&self) -> Result<(), Flaw> {
+        let mut log = self.log.lock();
+        log.open_files.verify()?;
+        if log.database.has_met_damage {
+            return Err(Flaw::new(&self.paths.log().db(), "it is damaged: the database can't read a page"));
+        }
+        let overwritten = if log.database.was_emptied() {
+            self.paths.log().db()
+        } else if Marked::read(&self.paths).is_ok_and(|found| found != Some(log.marker.marked)) {
+            self.paths.marker()
+        } else {
+            return Ok(());
+        };
+        Err(Flaw::new(&overwritten, "it was overwritten or cut short"))
+    }
+
+    fn is_abandoned(&self) -> bool {
+        [self.paths.lock(), self.paths.log().db()].iter().all(|file| layout::exists(file).is_ok_and(|found| !found))
+    }
+
+    fn check(&self, pace: &Pace<'_>) -> io::Result<()> {
+        let opened = self.log.lock().opened.clone();
+        let durable = || {
+            let log = self.log.lock();
+            let durable = Durable { marked: log.marker.marked, position: log.position };
+            Arc::ptr_eq(&log.opened, &opened).then_some(durable).ok_or_else(|| io::Error::other("the log was replaced"))
+        };
+        let checked = opened.check(&self.paths, durable, pace);
+        durable().and(checked)
+    }
+
+    fn rewrite(&self, first: u64, evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+        let mut log = self.log.lock();
+        let (marker, segment_bytes) = (fs::read(self.paths.marker()), log.database.segment_bytes());
+        if let Err(error) = self.replace(&mut log, first, segment_bytes)? {
+            return Ok(Err(error));
+        }
+        drop(log);
+        if let Some(kept) = evidence.map(Paths::new) {
+            let moved = fs::rename(self.paths.log_replaced(), kept.log().folder);
+            if let Err(error) = moved.and_then(|()| marker.map_or(Ok(()), |bytes| fs::write(kept.marker(), bytes))) {
+                tracing::warn!(%error, "the damaged log can't be kept");
+            }
+        }
+        replacement::remove(&self.paths.log_replaced()).map(Ok)
+    }
+
+    fn close(&self) {
+        self.log.lock().marker.delayed_sync.hurry(CLOSE_PATIENCE);
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -1,6 +1,7 @@
 use std::{
     collections::BTreeMap,
     fs, io,
+    os::unix::fs::FileExt,
     panic::{catch_unwind, resume_unwind},
     path::Path,
 };
@@ -9,9 +10,13 @@ use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 
-use super::{DiskEngine, create, damage_behind_panic};
-use crate::storage::backends::{Flaw, LogEngine, Mark, Write, salvage::Salvaged};
-use crate::tests::fixtures::{copy_directory, scratch};
+use super::{Candidate, DiskEngine, create};
+use crate::storage::{
+    backends::{Flaw, LogEngine, Mark, ReadLog, Write, reader::salvage::Salvaged, recovery},
+    pace::Pace,
+    paths::Paths,
+};
+use crate::tests::fixtures::{contents, copy_directory, scratch};
 
 /// The smallest segment size that any release used. Small segments make sled reuse the space in its
 /// file sooner.
@@ -88,7 +93,7 @@ fn a_panic_leaves_the_disk_as_it_is() {
         sync(&engine, &[append(1, 100)]);
         resume_unwind(Box::new(()));
     });
-    assert!(panicked.is_err() && damage_behind_panic().is_none());
+    assert!(panicked.is_err());
     assert_eq!(records(&open(crashed(directory.path()).path()).unwrap()), [(1, record(1, 100))]);
 }
 
@@ -167,13 +172,16 @@ fn random_writes_match_a_model_across_restarts() {
                 engine = open(directory.path()).unwrap();
                 model.check(&engine);
             }
+            if rng.random_range(0..20) == 0 {
+                engine.check(&Pace::full()).unwrap();
+            }
         }
         model.check(&engine);
     }
 }
 
 #[test]
-fn a_damaged_byte_is_noticed_or_harmless() {
+fn a_damaged_byte_is_harmless_or_refused_without_a_change() {
     let mut rng = SmallRng::seed_from_u64(1);
     let (directory, engine) = with_small_segments();
     let mut model = Model::default();
@@ -188,14 +196,17 @@ fn a_damaged_byte_is_noticed_or_harmless() {
         let (copy, mut damaged) = (crashed(directory.path()), bytes.clone());
         damaged[at] ^= 1;
         fs::write(copy.path().join("log/db"), damaged).unwrap();
-        match catch_unwind(|| open(copy.path())) {
-            Ok(Ok(engine)) => {
+        let before = contents(copy.path());
+        match open(copy.path()) {
+            Ok(engine) => {
                 model.check(&engine);
                 continue;
             }
-            Ok(Err(error)) => assert!(Flaw::of(&error, copy.path()).is_some(), "byte {at}: {error}"),
-            Err(_) => assert!(damage_behind_panic().is_some(), "byte {at}"),
+            Err(error) => assert!(Flaw::of(&error, copy.path()).is_some(), "byte {at}: {error}"),
         }
+        // Without room for a copy, only our own reader stands between sled and the file.
+        assert!(recovery::in_place(&Paths::new(copy.path())).is_err(), "byte {at}");
+        assert!(contents(copy.path()) == before, "byte {at}: a refusal has changed the files");
         noticed += 1;
     }
     assert!(noticed > 10, "{noticed}");
@@ -283,16 +294,14 @@ fn shrinking_frees_the_purged_records_and_survives_a_crash_at_each_step() {
     assert!(engine.disk_bytes() <= 4 << 20 && records(&engine) == kept, "{}", engine.disk_bytes());
     assert_eq!(engine.verify(), Ok(()));
 
-    // Crash just before and just after the exchange, with the marker from before it.
-    for (is_exchanged, expected) in [(false, &all[..]), (true, kept)] {
+    // Crash before, between and after the two renames, with the marker from before them.
+    for (renames, expected) in [(0, &all[..]), (1, kept), (2, kept)] {
         let (image, after) = (crashed(before.path()), crashed(directory.path()));
-        let (log, copy) = (image.path().join("log"), image.path().join("log.new"));
-        if is_exchanged {
-            fs::rename(&log, &copy).unwrap();
-        }
-        fs::rename(after.path().join("log"), if is_exchanged { &log } else { &copy }).unwrap();
+        let [log, copy, old] = ["log", "log.new", "log.old"].map(|name| image.path().join(name));
+        fs::rename(after.path().join("log"), &copy).unwrap();
+        [(&log, &old), (&copy, &log)].iter().take(renames).for_each(|(from, to)| fs::rename(from, to).unwrap());
         let reopened = open(image.path()).unwrap();
-        assert!(records(&reopened) == expected && !copy.exists());
+        assert!(records(&reopened) == expected && !copy.exists() && !old.exists());
         assert_eq!(reopened.mark(Mark::Vote).unwrap().unwrap(), "vote");
     }
     sync(&engine, &[append(next, 10)]);
@@ -308,7 +317,8 @@ fn a_copy_whose_segments_date_from_different_moments_is_salvaged() {
     // After a purge, sled writes into the middle of its file.
     sync(&engine, &[Write::Remove { indexes: 0..300 }]);
     write(400..500);
-    let is_torn = |directory: &Path| Salvaged::read(&directory.join("log")).unwrap().is_torn();
+    let batches = |directory: &Path| Salvaged::read(&Paths::new(directory)).unwrap().batches();
+    let is_torn = |directory: &Path| batches(directory).map(|(found, marked)| found != marked);
     assert_eq!(is_torn(directory.path()), Some(false));
     let mut torn = Vec::new();
     for segment in 0..engine.disk_bytes().div_ceil(SEGMENT_BYTES as u64) {
@@ -319,8 +329,131 @@ fn a_copy_whose_segments_date_from_different_moments_is_salvaged() {
     let copy = crashed(directory.path());
     fs::write(copy.path().join("log/db"), torn).unwrap();
     assert_eq!(is_torn(copy.path()), Some(true));
-    let salvaged = Salvaged::read(&copy.path().join("log")).unwrap();
+    let salvaged = Salvaged::read(&Paths::new(copy.path())).unwrap();
     for index in 300..500 {
         assert!(salvaged.record(index) == Some(record(index, size(index))), "{index}");
     }
+}
+
+fn flip(file: &Path, at: usize) {
+    let (file, mut byte) = (fs::File::options().read(true).write(true).open(file).unwrap(), [0]);
+    file.read_exact_at(&mut byte, at as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ 1], at as u64).unwrap();
+}
+
+fn position(file: &Path, bytes: &[u8]) -> usize {
+    fs::read(file).unwrap().windows(bytes.len()).position(|found| found == bytes).unwrap()
+}
+
+#[test]
+fn a_log_that_isnt_accepted_keeps_every_byte() {
+    let (directory, engine) = with_small_segments();
+    sync(&engine, &[append(1, 100)]);
+    // sled's recovery would erase this torn write.
+    sync(&engine, &[append(2, 100)]);
+    let torn = crashed(directory.path());
+    flip(&torn.path().join("log/db"), position(&torn.path().join("log/db"), &record(2, 100)) + 200);
+    let before = contents(torn.path());
+    drop(Candidate::open(&Paths::new(torn.path())));
+    assert!(contents(torn.path()) == before);
+}
+
+/// The marker lags after a power cut, and after a kill in the middle of a batch.
+#[test]
+fn damage_before_the_markers_batch_is_refused_although_later_batches_follow() {
+    let (directory, engine) = with_small_segments();
+    let vote = record(77, 64);
+    let mut next = 0;
+    let mut fill = |bytes: usize| {
+        while engine.log.lock().position < bytes as u64 {
+            sync(&engine, &[append(next, 3000)]);
+            next += 1;
+        }
+    };
+    fill(SEGMENT_BYTES - 100_000);
+    sync(&engine, &[Write::Mark { mark: Mark::Vote, value: vote.clone() }]);
+    let marker = fs::read(directory.path().join("log.synced")).unwrap();
+    fill(SEGMENT_BYTES + 50_000);
+    let copy = crashed(directory.path());
+    fs::write(copy.path().join("log.synced"), marker).unwrap();
+    assert_eq!(open(crashed(copy.path()).path()).unwrap().mark(Mark::Vote).unwrap(), Some(vote.clone()));
+    flip(&copy.path().join("log/db"), position(&copy.path().join("log/db"), &vote));
+    assert_refused(copy.path(), "log/db", "damaged");
+}
+
+#[test]
+fn a_check_finds_each_harm_and_a_rewrite_mends_it() {
+    type Harm = fn(&Path);
+    let flip_middle: Harm = |file| flip(file, fs::metadata(file).unwrap().len() as usize / 2);
+    let delete: Harm = |file| fs::remove_file(file).unwrap();
+    let cut: Harm = |file| {
+        let file = fs::File::options().write(true).open(file).unwrap();
+        file.set_len((file.metadata().unwrap().len() / 2).min(SEGMENT_BYTES as u64)).unwrap();
+    };
+    for (name, harm) in ["log/db", "log/conf", "log.synced"]
+        .into_iter()
+        .flat_map(|name| [flip_middle, delete, cut].map(|harm| (name, harm)))
+    {
+        let (directory, engine) = with_small_segments();
+        (0..200).for_each(|index| sync(&engine, &[append(index, 3000)]));
+        sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
+        engine.check(&Pace::full()).unwrap();
+        let (file, evidence) = (directory.path().join(name), scratch());
+        harm(&file);
+        let damaged = fs::read(&file).ok();
+        assert_eq!(Flaw::of(&engine.check(&Pace::full()).unwrap_err(), Path::new("")).unwrap().file, file);
+
+        engine.rewrite(199, Some(evidence.path())).unwrap().unwrap();
+        assert!(fs::read(evidence.path().join(name)).ok() == damaged, "{name} is kept");
+        sync(&engine, &[append(200, 10)]);
+        engine.check(&Pace::full()).unwrap();
+        engine.verify().unwrap();
+        let reopened = open(crashed(directory.path()).path()).unwrap();
+        assert_eq!(records(&reopened), [(199, record(199, 3000)), (200, record(200, 10))]);
+        assert_eq!(reopened.mark(Mark::Vote).unwrap().unwrap(), "vote");
+    }
+}
+
+#[test]
+fn a_check_beside_writes_and_purges_finds_nothing() {
+    let (_directory, engine) = with_small_segments();
+    std::thread::scope(|threads| {
+        let writer = threads.spawn(|| {
+            for index in 0..1500 {
+                sync(&engine, &[append(index, 3000), Write::Remove { indexes: 0..index.saturating_sub(100) }]);
+            }
+        });
+        while !writer.is_finished() {
+            let flaw = engine.check(&Pace::gentle(&|| false)).err().and_then(|error| Flaw::of(&error, Path::new("")));
+            assert_eq!(flaw, None);
+        }
+    });
+    engine.check(&Pace::full()).unwrap();
+}
+
+#[test]
+fn writes_and_purges_go_on_beside_pages_that_sled_cant_read() {
+    let (directory, engine) = with_small_segments();
+    // This is more than sled's cache holds.
+    (0..3000).for_each(|index| sync(&engine, &[append(index, 3000)]));
+    let file = fs::File::options().write(true).open(directory.path().join("log/db")).unwrap();
+    file.write_all_at(&vec![0; 4 * SEGMENT_BYTES], SEGMENT_BYTES as u64).unwrap();
+    let mut next = 0;
+    while next < 2990 {
+        next = engine.remove_some(next..2990).unwrap();
+    }
+    (3000..3100).for_each(|index| sync(&engine, &[append(index, 3000)]));
+    assert!(engine.verify().unwrap_err().what.contains("can't read a page"));
+    engine.rewrite(2990, None).unwrap().unwrap();
+    assert_eq!(open(crashed(directory.path()).path()).unwrap().bounds().unwrap(), Some((2990, 3099)));
+}
+
+#[test]
+fn salvage_goes_on_after_a_broken_message() {
+    let (directory, engine) = with_small_segments();
+    (0..200).for_each(|index| sync(&engine, &[append(index, 100)]));
+    let copy = crashed(directory.path());
+    flip(&copy.path().join("log/db"), position(&copy.path().join("log/db"), &record(6, 100)) + 30);
+    let salvaged = Salvaged::read(&Paths::new(copy.path())).unwrap();
+    assert!((0..200).all(|index| salvaged.record(index) == Some(record(index, 100))));
 }

@@ -5,21 +5,22 @@
 //! sync marker. So even after a crash, a marker proves that the database once existed.
 
 use std::{
-    fs,
-    io::{self, ErrorKind},
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-use super::{
-    Flaw, beside,
-    sync_marker::{self, Marked},
-    tail,
+use super::{Flaw, sync_marker::Marked, tail};
+use crate::{
+    failure::is_gone,
+    storage::{
+        paths::{DatabasePaths, Paths},
+        snapshots::files::reload,
+    },
 };
-use crate::storage::snapshots::files::reload;
 
 /// Returns `None` only if the file doesn't exist. `Path::is_file` hides the disk's errors too.
-fn look_up(file: &Path) -> io::Result<Option<fs::Metadata>> {
+pub fn look_up(file: &Path) -> io::Result<Option<fs::Metadata>> {
     match fs::metadata(file) {
         Ok(found) => Ok(Some(found)),
         Err(error) if is_gone(&error) => Ok(None),
@@ -32,8 +33,26 @@ pub fn exists(file: &Path) -> io::Result<bool> {
     Ok(look_up(file)?.is_some())
 }
 
-fn is_gone(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+/// Returns the database that holds the log. That is the copy, if a crash has interrupted the
+/// [replacement](super::replacement) between its two renames.
+pub fn current(paths: &Paths) -> io::Result<DatabasePaths> {
+    let is_half_replaced =
+        !exists(&paths.log().folder)? && exists(&paths.log_replaced())? && exists(&paths.log_copy().folder)?;
+    Ok(if is_half_replaced { paths.log_copy() } else { paths.log() })
+}
+
+/// Whether a rename within the directory would move all of the member's data. It wouldn't move a
+/// link's target, or a volume that is mounted inside.
+pub fn is_movable(paths: &Paths, parts: &[PathBuf]) -> io::Result<bool> {
+    let device = fs::metadata(&paths.directory)?.dev();
+    for part in parts {
+        match fs::symlink_metadata(part) {
+            Ok(found) if found.is_symlink() || (found.is_dir() && found.dev() != device) => return Ok(false),
+            Err(error) if !is_gone(&error) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(true)
 }
 
 /// Checks that a file exists and has at least `bytes_min` bytes. `proof` goes into the error
@@ -54,34 +73,57 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// A [`Flaw`] that names the missing or emptied file, or an I/O error from the disk.
-pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
+pub fn expect_complete(paths: &Paths, proof: Option<&str>) -> io::Result<()> {
     const OTHERS: &str = "other files of the log exist";
-    let proof = proof.or(exists(&beside(database, sync_marker::SUFFIX))?.then_some(OTHERS));
-    let parts = [database.join("db"), database.join("conf")];
-    if proof.is_some() || exists(&beside(database, tail::SUFFIX))? || exists(&parts[0])? || exists(&parts[1])? {
+    let proof = proof.or(exists(&paths.marker())?.then_some(OTHERS));
+    let log = current(paths)?;
+    let parts = [log.db(), log.conf()];
+    if proof.is_some() || exists(&paths.tail())? || has_files(&log)? {
         parts.into_iter().try_for_each(|part| expect(part, 1, proof.unwrap_or(OTHERS)))?;
     }
-    if Marked::read(database)?.is_some_and(|marked| marked.digest.is_none()) {
+    if Marked::read(paths)?.is_some_and(|marked| marked.digest.is_none()) {
         let proof = "log.synced, unless it is damaged, was last written by a version that kept entries there";
-        expect(beside(database, tail::SUFFIX), tail::SEGMENT_BYTES as u64, proof)?;
+        expect(paths.tail(), tail::SEGMENT_BYTES as u64, proof)?;
     }
     Ok(())
 }
 
-/// [Reloads](reload) each of this log's files that exists.
-pub fn reload_all(database: &Path) -> io::Result<()> {
-    let mut files = vec![beside(database, sync_marker::SUFFIX), beside(database, tail::SUFFIX)];
-    if look_up(database)?.is_some_and(|found| found.is_dir()) {
-        for entry in fs::read_dir(database)? {
-            files.push(entry?.path());
-        }
+/// Returns the position in sled's internal log that its last recovery reached, which it keeps in
+/// the name of a file `snap.POSITION`.
+pub fn recovered_bytes(database: &DatabasePaths) -> io::Result<u64> {
+    let mut newest = 0;
+    for entry in fs::read_dir(&database.folder)? {
+        let position = |name: &str| u64::from_str_radix(name.strip_prefix("snap.")?, 16).ok();
+        newest = newest.max(entry?.file_name().to_str().and_then(position).unwrap_or(0));
     }
-    for file in &files {
-        if look_up(file)?.is_some_and(|found| found.is_file()) {
-            reload(file)?;
+    Ok(newest)
+}
+
+/// Whether a database's folder has any of sled's files.
+fn has_files(database: &DatabasePaths) -> io::Result<bool> {
+    let is_folder = look_up(&database.folder)?.is_some_and(|found| found.is_dir());
+    Ok(exists(&database.db())? || exists(&database.conf())? || (is_folder && recovered_bytes(database)? > 0))
+}
+
+/// [Reloads](reload) each of this log's files that exists.
+pub fn reload_all(paths: &Paths) -> io::Result<()> {
+    reload_beside(paths)?;
+    let database = current(paths)?.folder;
+    if look_up(&database)?.is_some_and(|found| found.is_dir()) {
+        for entry in fs::read_dir(database)? {
+            reload_if_file(&entry?.path())?;
         }
     }
     Ok(())
+}
+
+/// Reloads the log's files outside the database.
+pub fn reload_beside(paths: &Paths) -> io::Result<()> {
+    [paths.marker(), paths.tail()].iter().try_for_each(|file| reload_if_file(file))
+}
+
+fn reload_if_file(file: &Path) -> io::Result<()> {
+    if look_up(file)?.is_some_and(|found| found.is_file()) { reload(file) } else { Ok(()) }
 }
 
 /// The device and inode numbers of the files that a running engine has open. The engine uses them
@@ -91,8 +133,8 @@ pub struct OpenFiles(Vec<(PathBuf, (u64, u64))>);
 
 impl OpenFiles {
     /// Records the device and inode that each of the log's paths currently refers to.
-    pub fn of(database: &Path) -> io::Result<Self> {
-        let files = [database.join("db"), database.join("conf"), beside(database, sync_marker::SUFFIX)];
+    pub fn of(paths: &Paths) -> io::Result<Self> {
+        let files = [paths.log().db(), paths.log().conf(), paths.marker()];
         let identify = |file: PathBuf| fs::metadata(&file).map(|found| (file, (found.dev(), found.ino())));
         files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
     }
@@ -125,10 +167,9 @@ mod tests {
     #[test]
     fn a_file_that_cant_be_looked_up_fails_the_reload() {
         let home = tempfile::tempdir().unwrap();
-        let database = home.path().join("log");
-        reload_all(&database).unwrap();
-        let marker = beside(&database, sync_marker::SUFFIX);
-        std::os::unix::fs::symlink(&marker, &marker).unwrap();
-        reload_all(&database).unwrap_err();
+        let paths = Paths::new(home.path());
+        reload_all(&paths).unwrap();
+        std::os::unix::fs::symlink(paths.marker(), paths.marker()).unwrap();
+        reload_all(&paths).unwrap_err();
     }
 }

@@ -12,13 +12,20 @@ use std::{
 
 use bytes::Bytes;
 
+use super::pace::Pace;
+use crate::failure::{is_disks_fault, is_gone};
+
 mod budget;
+pub(crate) mod checking;
 mod chunks;
+mod delayed_sync;
 pub mod disk;
 pub(crate) mod layout;
 pub mod memory;
+pub(crate) mod reader;
+pub(crate) mod recovery;
+pub(crate) mod replacement;
 pub mod rules;
-pub(crate) mod salvage;
 mod sled;
 mod sync_marker;
 mod tail;
@@ -47,6 +54,16 @@ impl Flaw {
         // `InvalidInput` counts as damage because sled returns it when its `conf` file is corrupt.
         let is_damage = matches!(error.kind(), InvalidData | UnexpectedEof | InvalidInput);
         (is_damage && error.raw_os_error().is_none()).then(|| Self::new(file, &error.to_string()))
+    }
+
+    /// Like [`Flaw::of`], for a running member. It can write a missing or unreadable file anew, so
+    /// those count too.
+    pub fn unreadable(error: &io::Error, file: &Path) -> Option<Self> {
+        match error {
+            error if is_gone(error) => Some(Self::new(file, "it is missing")),
+            error if is_disks_fault(error) => Some(Self::new(file, &format!("it can't be read: {error}"))),
+            error => Self::of(error, file),
+        }
     }
 }
 
@@ -108,9 +125,21 @@ pub enum Write {
     },
 }
 
+/// Reads a log. The methods block.
+pub trait ReadLog {
+    /// Reads the records at these indexes in order, until their total size reaches `bytes_max`.
+    /// Returns at least one record, unless the range has no records.
+    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
+
+    /// The first and the last index, if there are records.
+    fn bounds(&self) -> io::Result<Option<(u64, u64)>>;
+
+    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>>;
+}
+
 /// A store for the log. Its methods block. Only one thread may write, but any thread may read. The
 /// engine can't be used after a write has failed, because it is then unknown which data is durable.
-pub trait LogEngine: Send + Sync + 'static {
+pub trait LogEngine: ReadLog + Send + Sync + 'static {
     /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. After a
     /// crash before that sync, only a prefix of the changes may survive.
     fn write(&self, writes: &[Write]) -> io::Result<()>;
@@ -132,24 +161,37 @@ pub trait LogEngine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Checks that a restart would find the data that this engine has written. Only the writing
-    /// thread may call this method.
-    ///
-    /// # Errors
-    /// A `Flaw` for the file that was deleted, replaced or overwritten. The engine can't be used
-    /// afterwards.
+    /// Checks that no file was deleted, replaced or overwritten, and that the engine has met no
+    /// damage. This is quick. Only the writing thread may call this method.
     fn verify(&self) -> Result<(), Flaw> {
         Ok(())
     }
 
-    /// Reads the records at these indexes in order, until their total size reaches `bytes_max`.
-    /// Returns at least one record, unless the range has no records.
-    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
+    /// Whether the whole data directory was moved or emptied, which only a person does.
+    fn is_abandoned(&self) -> bool {
+        false
+    }
 
-    /// The first and the last index, if there are records.
-    fn bounds(&self) -> io::Result<Option<(u64, u64)>>;
+    /// Reads the log from the disk, and checks that a restart would find all that this engine has
+    /// written. Writes go on meanwhile, so one finding isn't proof.
+    ///
+    /// # Errors
+    /// A [`Flaw`], or the reason why the check couldn't finish.
+    fn check(&self, _pace: &Pace<'_>) -> io::Result<()> {
+        Ok(())
+    }
 
-    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>>;
+    /// Writes the marks and the records from index `first` on into new files. The old ones move
+    /// into the folder `evidence`, if there is one. Only the writing thread may call this method.
+    ///
+    /// # Errors
+    /// The outer error leaves the engine unusable. After the inner one, it keeps its old files.
+    fn rewrite(&self, _first: u64, _evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+        Ok(Ok(()))
+    }
+
+    /// Finishes the background syncs, at a clean stop.
+    fn close(&self) {}
 
     /// The log's size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
@@ -159,11 +201,4 @@ pub trait LogEngine: Send + Sync + 'static {
     fn sync_time(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
-}
-
-/// Returns the path of a file beside the database: the database's path plus `suffix`.
-fn beside(database: &Path, suffix: &str) -> PathBuf {
-    let mut name = database.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }

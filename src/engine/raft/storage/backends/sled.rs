@@ -41,20 +41,24 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Flaw, Mark, Write, beside,
+    Flaw, Mark, ReadLog, Write,
     budget::Budget,
-    chunks::{Joined, LENGTH_BYTES, key, parse_key},
+    chunks::{self, ID, Joined, LENGTH_BYTES, NUMBER, key, parse_key},
     layout::exists,
     rules::{Rule, kept},
+    sync_marker::Marked,
 };
-use crate::{failure::is_full, storage::snapshots::files::sync_parent};
+use crate::{
+    failure::is_full,
+    storage::{paths::DatabasePaths, snapshots::files::sync_parent},
+};
 
 /// The segment size of a new database. Larger segments let one sync cover a larger batch (rule 5),
 /// but sled keeps up to two segments in memory. An existing database keeps the segment size that it
 /// was created with, which was 512 KiB or 2 MiB in older releases.
-const SEGMENT_BYTES: usize = 4 << 20;
-/// A member copies its log only when space is short, and smaller segments keep the file smaller.
-const COPY_SEGMENT_BYTES: usize = 2 << 20;
+pub const SEGMENT_BYTES: usize = 4 << 20;
+/// The segment size of a copy that is made because space is short.
+pub const COPY_SEGMENT_BYTES: usize = 2 << 20;
 /// Rule 3.
 const CHUNKS_PER_SEGMENT: usize = 128;
 /// The chunk size with the smallest segments that any release has created.
@@ -73,10 +77,8 @@ const CACHE_BYTES: u64 = 4 << 20;
 /// because the simulation's clock stands still during the wait.
 const LOCK_ATTEMPTS: u32 = 500;
 
-/// The key in the marks tree that stores the number of the most recently begun batch.
-pub const NUMBER: &[u8] = b"syncs";
-/// The key in the marks tree that stores the log's random id.
-pub const ID: &[u8] = b"id";
+/// How often a change is repeated after sled has met a damaged page on the way.
+const DAMAGED_PAGES_MAX: u32 = 16;
 
 #[derive(Clone, Copy)]
 enum Tree {
@@ -107,11 +109,15 @@ pub struct Database {
     synced_to: i64,
     /// Whether the file began with a segment header at the last check.
     had_header: bool,
+    /// Whether a change has met a damaged page. The digest may be wrong from then on.
+    pub has_met_damage: bool,
 }
 
 impl Database {
     /// Opens or creates the database in this directory, and reads all its contents. The parent
     /// directory must exist. Call [`Database::prepare`] before the first write.
+    ///
+    /// The directory may be renamed afterwards, because sled then only uses its open file.
     ///
     /// # Errors
     /// If the directory can't be used, or sled finds damage.
@@ -138,6 +144,7 @@ impl Database {
             appended: 0,
             synced_to: 0,
             had_header: false,
+            has_met_damage: false,
             db,
             log,
             marks,
@@ -204,10 +211,11 @@ impl Database {
 
     /// Creates a durable database at `path`, with the marks and the records from index `first` on.
     /// The copy counts as this log's next batch, so the present sync marker fits both databases.
-    pub fn copy_to(&self, path: &Path, first: u64) -> io::Result<()> {
+    pub fn copy_to(&self, path: &Path, first: u64, segment_bytes: usize) -> io::Result<Self> {
         fs::create_dir(path)?;
-        config(path, COPY_SEGMENT_BYTES).open()?.flush()?;
+        config(path, segment_bytes).open()?.flush()?;
         let mut copy = Self::open(path)?;
+        copy.id = self.id;
         copy.number = self.number;
         for mark in &self.marks {
             let (key, value) = mark?;
@@ -220,7 +228,7 @@ impl Database {
             copy.budget.stored(parse_key(&key)?.0, value.len());
             copy.change(Tree::Log, &key, Some(&value))?;
         }
-        copy.end_batch()
+        copy.end_batch().map(|()| copy)
     }
 
     /// Adds writes to the current batch. Reads see the writes immediately.
@@ -256,34 +264,18 @@ impl Database {
         Ok(())
     }
 
-    pub fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        let (mut records, mut bytes, mut joined) = (Vec::new(), 0, Joined::default());
-        for chunk in self.chunks(indexes) {
-            let (key, value) = chunk?;
-            let place = parse_key(&key)?;
-            if place.1 == 0
-                && let Some(record) = joined.take()?
-            {
-                bytes += record.1.len();
-                records.push(record);
-                if bytes >= bytes_max {
-                    return Ok(records);
-                }
-            }
-            joined.add(place, &value)?;
-        }
-        records.extend(joined.take()?);
-        Ok(records)
+    /// Describes the contents as the sync marker does.
+    pub fn batch(&self) -> Marked {
+        Marked { number: self.number, id: self.id, digest: Some(self.digest) }
     }
 
-    pub fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
-        let end = || self.chunks(0..u64::MAX).keys();
-        let Some((first, last)) = end().next().zip(end().next_back()) else { return Ok(None) };
-        Ok(Some((parse_key(&first?)?.0, parse_key(&last?)?.0)))
+    /// The number of bytes that sled had written to its internal log at the last sync.
+    pub fn synced_bytes(&self) -> u64 {
+        u64::try_from(self.synced_to + 1).unwrap_or(0)
     }
 
-    pub fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
-        Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
+    pub fn segment_bytes(&self) -> usize {
+        self.db.context.segment_size
     }
 
     /// Whether another program has emptied the file. The file's length doesn't reveal that, because
@@ -362,7 +354,15 @@ impl Database {
             Tree::Log => &self.log,
             Tree::Marks => &self.marks,
         };
-        let old = value.map_or_else(|| tree.remove(key), |value| tree.insert(key, value))?;
+        // A change also moves old pages, and sled gives up on each one that it can't read.
+        let mut damaged_pages = 0;
+        let old = loop {
+            match value.map_or_else(|| tree.remove(key), |value| tree.insert(key, value)) {
+                Err(error) if is_damage(&error) && damaged_pages < DAMAGED_PAGES_MAX => damaged_pages += 1,
+                changed => break changed?,
+            }
+        };
+        self.has_met_damage |= damaged_pages > 0;
         self.digest = self.digest.wrapping_add(checksum(key, value)).wrapping_sub(checksum(key, old.as_deref()));
         Ok(())
     }
@@ -424,6 +424,38 @@ impl Database {
     }
 }
 
+impl ReadLog for Database {
+    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
+        let (mut records, mut bytes, mut joined) = (Vec::new(), 0, Joined::default());
+        for chunk in self.chunks(indexes) {
+            let (key, value) = chunk?;
+            let place = parse_key(&key)?;
+            if place.1 == 0
+                && let Some(record) = joined.take()?
+            {
+                bytes += record.1.len();
+                records.push(record);
+                if bytes >= bytes_max {
+                    return Ok(records);
+                }
+            }
+            joined.add(place, &value)?;
+        }
+        records.extend(joined.take()?);
+        Ok(records)
+    }
+
+    fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
+        let end = || self.chunks(0..u64::MAX).keys();
+        let Some((first, last)) = end().next().zip(end().next_back()) else { return Ok(None) };
+        Ok(Some((parse_key(&first?)?.0, parse_key(&last?)?.0)))
+    }
+
+    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
+        Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
+    }
+}
+
 impl Drop for Database {
     /// Syncs the file before sled does, because sled panics if its own sync fails. If the thread is
     /// already panicking, leaks the database instead, because a second panic would abort the
@@ -437,25 +469,29 @@ impl Drop for Database {
     }
 }
 
-/// The checksum that one key and its value contribute to the digest.
 fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
-    let Some(value) = value.filter(|_| key != NUMBER) else { return 0 };
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(key);
-    hasher.update(value);
-    hasher.finalize().into()
+    value.map_or(0, |value| chunks::checksum(key, value).into())
+}
+
+fn is_damage(error: &sled::Error) -> bool {
+    match error {
+        sled::Error::Io(error) => error.kind() == io::ErrorKind::UnexpectedEof,
+        other => matches!(other, sled::Error::Corruption { .. }),
+    }
 }
 
 /// Reads the segment size that a database was created with from its `conf` file. If that file were
 /// empty, sled itself wouldn't notice, and would accept any segment size.
-pub fn segment_bytes(path: &Path) -> io::Result<usize> {
-    if !exists(&path.join("db"))? {
+pub fn segment_bytes(database: &DatabasePaths) -> io::Result<usize> {
+    if !exists(&database.db())? {
         return Ok(SEGMENT_BYTES);
     }
-    let conf = path.join("conf");
+    let conf = database.conf();
     let text = if exists(&conf)? { fs::read(&conf)? } else { Vec::new() };
     let text = String::from_utf8_lossy(&text);
     let size = text.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
+    // These are sled's own limits.
+    let size = size.filter(|bytes: &usize| bytes.is_power_of_two() && (256..=1 << 24).contains(bytes));
     size.ok_or_else(|| Flaw::new(&conf, "it doesn't state the log's segment size").into())
 }
 
@@ -472,7 +508,7 @@ fn config(path: &Path, segment_bytes: usize) -> sled::Config {
 /// Creates an empty database, following rule 1. Tests call this function to create databases with
 /// the segment sizes of older releases.
 pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
-    let other = beside(path, ".new");
+    let other = path.with_extension("new");
     if exists(&other)? {
         fs::remove_dir_all(&other)?;
     }
@@ -510,19 +546,29 @@ fn remove_half_written(path: &Path) -> io::Result<()> {
 }
 
 fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        match config(path, segment_bytes(path)?).open() {
-            Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
-                if attempts == LOCK_ATTEMPTS {
-                    return Err(io::Error::new(io::ErrorKind::WouldBlock, error));
-                }
-                std::thread::sleep(Duration::from_millis(10));
-            }
-            opened => return Ok(opened?),
+    let segment_bytes = segment_bytes(&DatabasePaths { folder: path.to_owned() })?;
+    until_unlocked(|| match config(path, segment_bytes).open() {
+        Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
+            Err(io::Error::new(io::ErrorKind::WouldBlock, error))
+        }
+        opened => Ok(opened?),
+    })
+}
+
+/// Takes the lock that sled would take on this database, and returns the locked file.
+pub fn lock(database: &DatabasePaths) -> io::Result<File> {
+    let file = File::open(database.db())?;
+    until_unlocked(|| Ok(file.try_lock()?)).map(|()| file)
+}
+
+fn until_unlocked<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    for _ in 1..LOCK_ATTEMPTS {
+        match attempt() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(Duration::from_millis(10)),
+            done => return done,
         }
     }
+    attempt()
 }
 
 #[cfg(test)]

@@ -6,23 +6,24 @@
 //! is corrupted later looks the same to sled, and would vanish unnoticed. So the marker records the
 //! number of the last durable batch, and the database's digest after that batch.
 //!
-//! The marker holds no log data. It is written after each sync of the database, and isn't synced
-//! itself. So after a power cut, the marker may be older than the database, but never newer.
+//! The marker holds no log data. It is written after each sync of the database, and a thread of its
+//! own syncs it soon afterwards. So after a power cut, the marker may be a moment older than the
+//! database, but never newer.
 
 use std::{
     fs::{self, File},
     io,
     os::unix::fs::FileExt,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
-use super::beside;
-use crate::storage::snapshots::files::sync_parent;
+use super::delayed_sync::DelayedSync;
+use crate::storage::{paths::Paths, snapshots::files::sync_parent};
 
-/// The marker's file name is the database's name plus this suffix.
-pub const SUFFIX: &str = ".synced";
 /// The size of a stamp, which is a number followed by its checksum.
 pub const STAMP_BYTES: usize = 12;
+/// The size of the file.
+pub const BYTES: u64 = 3 * STAMP_BYTES as u64;
 
 /// The contents of a marker. On disk, each of the three fields is stored with its own checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,16 +40,19 @@ pub struct Marked {
 }
 
 impl Marked {
-    /// Reads the marker beside this database; `None` if it is missing, empty or damaged.
-    pub fn read(database: &Path) -> io::Result<Option<Self>> {
-        let bytes = match fs::read(beside(database, SUFFIX)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read?,
-        };
+    /// Reads a directory's marker; `None` if it is missing, empty or damaged.
+    pub fn read(paths: &Paths) -> io::Result<Option<Self>> {
+        match fs::read(paths.marker()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => Ok(Self::decode(&read?)),
+        }
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (stamps, cut_off) = bytes.as_chunks();
         let read = |place: usize, salt: &[u8]| stamps.get(place).and_then(|stamp| read_stamp(stamp, salt));
         let number = read(0, &[]).filter(|_| cut_off.is_empty());
-        Ok(number.map(|number| Self { number, id: read(1, &[]), digest: read(2, &number.to_be_bytes()) }))
+        number.map(|number| Self { number, id: read(1, &[]), digest: read(2, &number.to_be_bytes()) })
     }
 
     fn encode(self) -> [[u8; STAMP_BYTES]; 3] {
@@ -59,35 +63,40 @@ impl Marked {
 
 pub struct SyncMarker {
     file: File,
-    path: PathBuf,
+    pub delayed_sync: DelayedSync,
     /// The contents that the marker's file should currently have.
-    pub marked: Option<Marked>,
+    pub marked: Marked,
 }
 
 impl SyncMarker {
-    /// Opens or creates the marker beside this database. `marked` must be the marker's current
-    /// contents.
-    pub fn open(database: &Path, marked: Option<Marked>) -> io::Result<Self> {
-        let path = beside(database, SUFFIX);
-        let file = File::options().create(true).truncate(false).write(true).open(&path)?;
-        Ok(Self { file, path, marked })
+    /// Opens or creates a directory's marker, with these contents. They are durable when this
+    /// returns.
+    pub fn open(paths: &Paths, marked: Marked) -> io::Result<Self> {
+        let file = write_durably(paths.marker(), marked)?;
+        Ok(Self { delayed_sync: DelayedSync::start(file.try_clone()?)?, file, marked })
     }
 
     /// Replaces the marker's contents. They fit in one disk sector, so a power cut can't leave them
     /// half written.
+    ///
+    /// # Errors
+    /// Also if a sync of earlier contents has failed.
     pub fn note(&mut self, marked: Marked) -> io::Result<()> {
-        if self.marked != Some(marked) {
+        if self.marked != marked {
             self.file.write_all_at(marked.encode().as_flattened(), 0)?;
-            self.marked = Some(marked);
+            self.marked = marked;
+            self.delayed_sync.written()?;
         }
         Ok(())
     }
+}
 
-    /// Makes the file and its directory entry durable.
-    pub fn sync(&self) -> io::Result<()> {
-        self.file.sync_all()?;
-        sync_parent(&self.path)
-    }
+/// Writes a marker, and makes the file and its directory entry durable.
+pub fn write_durably(path: PathBuf, marked: Marked) -> io::Result<File> {
+    let file = File::options().create(true).truncate(false).write(true).open(&path)?;
+    file.write_all_at(marked.encode().as_flattened(), 0)?;
+    file.sync_all()?;
+    sync_parent(&path).map(|()| file)
 }
 
 /// Encodes a number with a salted checksum. The salt ensures that stale bytes, left at the same

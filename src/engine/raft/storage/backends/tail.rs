@@ -6,23 +6,16 @@
 //! the same random salt. Any other bytes in a segment are left over from an earlier use of that
 //! segment.
 
-use std::{
-    collections::BTreeSet,
-    fs::File,
-    io,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, fs::File, io, os::unix::fs::FileExt, path::PathBuf};
 
 use bytes::{Buf, Bytes};
 
 use super::{
-    Flaw, Mark, Write, beside,
+    Flaw, Mark, Write,
     sync_marker::{STAMP_BYTES, read_stamp},
 };
+use crate::storage::paths::Paths;
 
-/// The tail's file name is the database's name plus this suffix.
-pub const SUFFIX: &str = ".tail";
 /// The size of a segment. Older releases began to use a tail file only once the file was at least
 /// one segment long.
 pub const SEGMENT_BYTES: usize = 4 << 20;
@@ -60,8 +53,8 @@ impl Tail {
     ///
     /// # Errors
     /// A [`Flaw`] if the batch numbers have a gap, or an I/O error from the disk.
-    pub fn open(database: &Path, after: u64) -> io::Result<Option<Self>> {
-        let path = beside(database, SUFFIX);
+    pub fn open(paths: &Paths, after: u64) -> io::Result<Option<Self>> {
+        let path = paths.tail();
         let file = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,

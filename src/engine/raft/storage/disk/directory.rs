@@ -2,23 +2,19 @@
 //! files, and list its contents.
 
 use std::{
-    fs::{self, File, Metadata, Permissions},
+    fs::{self, File},
     io::{self, ErrorKind},
-    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
     path::{Path, PathBuf, absolute},
 };
 
-use rustix::{fs::OFlags, io::Errno};
+pub use ringfence_machine::owners::give_to_owner;
+use rustix::io::Errno;
 
-use crate::storage::backends::rules::{Rule, kept};
+use crate::storage::{
+    backends::rules::{Rule, kept},
+    paths::{OWN, Paths},
+};
 
-/// The marker file that exists while a backup is being restored into the directory.
-pub const RESTORING: &str = "restoring";
-/// The file that a process locks while it uses the data directory.
-pub const LOCK: &str = "lock";
-/// The names of all files and subdirectories that a member creates in the directory. Only older
-/// releases create `log.tail`.
-pub(super) const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
 /// The names of files and directories that may already exist on a fresh volume. Hidden files are
 /// allowed too.
 pub(super) const OF_VOLUMES: [&str; 7] = [
@@ -80,7 +76,7 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
             // Under systemd, the parent directory may be readable only by root. Sync the whole file
             // system instead. That may take long, so do it only if the log doesn't exist yet.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                if !path.join("log").exists() {
+                if !Paths::new(path).log().folder.exists() {
                     #[cfg(target_os = "linux")]
                     rustix::fs::syncfs(File::open(path)?)?;
                     #[cfg(not(target_os = "linux"))]
@@ -131,54 +127,6 @@ fn give_below(path: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// If root created this file or directory, and its parent directory belongs to another user, makes
-/// that user the owner.
-pub fn give_to_owner(path: &Path) -> io::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-    let around = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let owner = fs::metadata(around)?;
-    match fs::symlink_metadata(path) {
-        Ok(found) if found.is_file() || found.is_dir() => {}
-        _ => return Ok(()),
-    }
-    let given = File::options()
-        .read(true)
-        .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
-        .open(path)
-        .and_then(|file| give(&file, &owner));
-    match given {
-        // Ignore these errors: in containers and on network file systems, root may lack the right
-        // to change owners. The file may also have been deleted.
-        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => Ok(()),
-        given => given,
-    }
-}
-
-fn give(file: &File, owner: &Metadata) -> io::Result<()> {
-    let found = file.metadata()?;
-    // Change only files that root owns. Skip files that have a second hard link: a user could have
-    // hard-linked any of root's files into this directory in order to become that file's owner.
-    if found.uid() != 0 || (found.is_file() && found.nlink() > 1) {
-        return Ok(());
-    }
-    // Kubernetes grants access to a volume through the volume's group. So if the directory is
-    // group-writable, make the file group-writable too.
-    let shared = match owner.mode() & 0o2020 {
-        bits if bits & 0o020 == 0 || owner.gid() == 0 => 0,
-        bits if found.is_dir() => 0o070 | bits,
-        _ => 0o060,
-    };
-    let mode = found.mode() & 0o7777;
-    if (found.uid(), found.gid(), mode) == (owner.uid(), owner.gid(), mode | shared) {
-        return Ok(());
-    }
-    fchown(file, Some(owner.uid()), Some(owner.gid()))?;
-    file.set_permissions(Permissions::from_mode(mode | shared))?;
-    file.sync_all()
 }
 
 #[cfg(test)]

@@ -8,8 +8,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::directory::{OF_VOLUMES, OWN};
-use crate::{StartError, storage::snapshots::SUFFIX};
+use super::directory::OF_VOLUMES;
+use crate::{
+    StartError,
+    storage::{
+        paths::{OWN, Paths},
+        snapshots::SUFFIX,
+    },
+};
 
 /// The most names that a search examines, so that it ends even in a huge or circular tree.
 const NAMES_MAX: usize = 10_000;
@@ -37,9 +43,8 @@ pub fn expect_none(directory: &Path, founds: bool) -> Result<(), StartError> {
 pub fn member_data(directory: &Path) -> Option<PathBuf> {
     let above = directory.parent().map(Path::to_owned);
     let is_data = |path: &PathBuf| {
-        path.join("log/db").is_file()
-            || path.join("log.synced").is_file()
-            || (name(path).ends_with(SUFFIX) && path.is_file())
+        let paths = Paths::new(path);
+        paths.log().db().is_file() || paths.marker().is_file() || (name(path).ends_with(SUFFIX) && path.is_file())
     };
     below(directory).into_iter().chain(above).find(is_data)
 }

@@ -3,39 +3,40 @@
 use std::{
     fs::{self, File, TryLockError},
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
 };
 
-use ringfence_core::levels::{LEVEL_NEWEST, file_format};
+use ringfence_core::levels::file_format;
 use ringfence_proto::storage as pb;
 
 use super::{
-    backends::{Flaw, LogEngine, Mark, disk::DiskEngine, layout},
+    backends::{Flaw, LogEngine, Mark, layout},
     free_space::FreeSpace,
     growth::Growth,
     identity::{StoredIdentity, random_id},
-    log_store::{
-        LogStore, record,
-        scan::{self, Scan},
-    },
+    log_store::{LogStore, record, scan::Scan},
+    paths::Paths,
     progress::Progress,
-    snapshots::{
-        Snapshots,
-        files::{Files, RealFiles},
+    repair::{
+        home::Home,
+        member_file::{self, MemberFile},
+        rules::Refusal,
+        waiting::{self, Repair},
     },
+    snapshots::Snapshots,
     stall::Stall,
 };
-use crate::{DataPlace, NodeSettings, StartError, failure::Failure};
+use crate::{DataPlace, NodeSettings, StartError, errors::start_error, failure::Failure};
 
 pub mod directory;
+pub(crate) mod examination;
 pub(crate) mod misplaced;
 pub(crate) mod verdict;
 
-use verdict::{Contents, Verdict};
-
-/// The newest format of a data directory.
-pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
+pub use super::backends::recovery::stay_if_recovering;
+pub use examination::FORMAT;
+use examination::{Examined, examine, expect_own};
 
 /// An open disk. Clones share it.
 #[derive(Clone)]
@@ -50,6 +51,18 @@ pub struct Disk {
     pub growth: Arc<Growth>,
     /// The directory's lock file. A node takes it out, so that its tasks' clones don't hold it.
     pub lock: Option<Arc<File>>,
+    pub(crate) home: Arc<dyn Home>,
+    /// Set if the member has started on damaged files.
+    pub(crate) repair: Option<Arc<Repair>>,
+}
+
+/// The contents with which a member starts.
+struct Opened {
+    engine: Arc<dyn LogEngine>,
+    identity: pb::Identity,
+    scan: Scan,
+    snapshots: Snapshots,
+    repair: Option<Arc<Repair>>,
 }
 
 impl Disk {
@@ -57,6 +70,11 @@ impl Disk {
     pub(crate) async fn follow_snapshot(&self) {
         self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
         self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
+    }
+
+    /// Returns the repair, for as long as the damaged files are in their place.
+    pub(crate) fn waiting_repair(&self) -> Option<&Arc<Repair>> {
+        self.repair.as_ref().filter(|repair| repair.is_waiting())
     }
 }
 
@@ -67,84 +85,127 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
 
 /// Opens the disk like [`open`], and notes its steps in `progress`.
 pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress) -> Result<Disk, StartError> {
-    let path = match &settings.data {
-        DataPlace::Directory(path) => path.clone(),
-        DataPlace::Memory(_) => PathBuf::from("memory"),
+    let home: Arc<dyn Home> = match &settings.data {
+        DataPlace::Directory(path) => Arc::new(Paths::new(path)),
+        DataPlace::Memory(disk) => Arc::new(disk.open()),
     };
-    let at = |error| start_error(&path, error);
-    let in_log = |error| match Flaw::of(&error, &path.join("log").join("db")) {
-        Some(flaw) => damaged(flaw),
-        // sled locks the database too. That lock still detects a running server if the file named
-        // `lock` was deleted.
-        None if error.kind() == io::ErrorKind::WouldBlock => StartError::InUse { path: path.clone() },
-        None => at(error),
-    };
+    let paths = home.paths();
+    let at = |error| start_error(&paths.directory, error);
     let free_space = FreeSpace::new(settings.data.clone(), settings.disk_reserve_bytes).map_err(at)?;
-    let mut on_disk = None;
-    let (engine, files, lock): (Arc<dyn LogEngine>, Arc<dyn Files>, _) = match &settings.data {
-        DataPlace::Directory(path) => {
-            directory::make(path).map_err(at)?;
-            let lock = lock(path)?;
-            if path.join(directory::RESTORING).try_exists().map_err(at)? {
-                return Err(StartError::HalfRestored { path: path.clone() });
-            }
-            expect_link_targets(path)?;
-            verdict::expect_files(path).map_err(in_log)?;
-            // Refuse before the log is created, so that the operator can move the files into place.
-            if !layout::exists(&path.join("log").join("db")).map_err(at)? {
-                misplaced::expect_none(path, !settings.joins)?;
-            }
-            let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));
-            let snapshots = path.join("snapshots");
-            let files = RealFiles::open(&snapshots).map_err(|error| start_error(&snapshots, error))?;
-            (engine.clone(), Arc::new(files), Some(Arc::new(lock)))
-        }
-        DataPlace::Memory(disk) => {
-            disk.reload_log().map_err(at)?;
-            (Arc::new(disk.open()), Arc::new(disk.open()), None)
-        }
-    };
-    if lock.is_some() {
-        directory::give_all_to_owner(&path).map_err(at)?;
-    }
-    let identity = scan::mark::<pb::Identity>(&*engine, Mark::Identity).map_err(in_log)?;
-    identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, &path))?;
-    let scan = Scan::of(&*engine).map_err(in_log)?;
-    let (snapshots, unreadable) = Snapshots::open_with(files, settings.cluster, progress).map_err(at)?;
-    let unreadable = unreadable.into_iter().map(|flaw| Flaw { file: path.join("snapshots").join(flaw.file), ..flaw });
-    let unreadable: Vec<Flaw> = unreadable.collect();
-    let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
-    let contents = Contents { identity: identity.as_ref(), log: &scan, covered, unreadable: unreadable.first() };
-    match contents.verdict(&path) {
-        Verdict::Refused(flaw) => return Err(damaged(flaw)),
-        Verdict::Empty if lock.is_some() => misplaced::expect_none(&path, !settings.joins)?,
-        Verdict::Empty | Verdict::Whole => {}
-    }
-    for flaw in unreadable {
-        tracing::warn!(%flaw, "a snapshot is damaged; the one before it and the log after that are used");
-    }
-    on_disk.map_or(Ok(()), |engine| engine.remove_tail()).map_err(at)?;
-    let identity = identity.map_or_else(|| write_identity(&*engine, settings), Ok).map_err(at)?;
-    snapshots.remove_unfinished().map_err(at)?;
+    let lock = matches!(settings.data, DataPlace::Directory(_)).then(|| enter(&paths)).transpose()?.map(Arc::new);
+    let stored = member_file::read(&*home);
+    let member_file = Arc::new(MemberFile::new(home.clone(), &stored));
+    let Opened { engine, identity, scan, snapshots, repair } =
+        open_contents(settings, &home, stored, &member_file, progress)?;
+    let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index);
     let stall = Arc::new(Stall::default());
     let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.snapshot_scaling);
     growth.scale(snapshots.plain_bytes(), free_space.spare_bytes());
-    growth.start(settings.id, scan.after(covered.unwrap_or(0)));
+    growth.start(settings.id, scan.after(covered));
     snapshots.replace_through(growth.clone());
     let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
-    let identity = StoredIdentity::new(identity, log.clone());
-    Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock })
+    let identity = StoredIdentity::new(identity, log.clone(), member_file);
+    Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock, home, repair })
 }
 
-/// For panic hooks: if the panicking thread is opening a log, returns an error that reports the log
-/// as damaged.
-pub fn damage_behind_panic() -> Option<StartError> {
-    crate::storage::backends::disk::damage_behind_panic().map(damaged)
+/// Creates and locks the directory, and refuses one that nobody should read yet.
+fn enter(paths: &Paths) -> Result<File, StartError> {
+    let at = |error| start_error(&paths.directory, error);
+    directory::make(&paths.directory).map_err(at)?;
+    let lock = lock(&paths.directory)?;
+    directory::give_to_owner(&paths.lock()).map_err(at)?;
+    if paths.restoring().try_exists().map_err(at)? {
+        return Err(StartError::HalfRestored { path: paths.directory.clone() });
+    }
+    expect_link_targets(paths).map(|()| lock)
+}
+
+/// Accepts a directory that is whole or empty, and begins the repair of a damaged one. `stored` is
+/// the member file's content.
+fn open_contents(
+    settings: &NodeSettings,
+    home: &Arc<dyn Home>,
+    stored: io::Result<Option<pb::MemberFile>>,
+    member_file: &MemberFile,
+    progress: &Progress,
+) -> Result<Opened, StartError> {
+    let paths = home.paths();
+    let at = |error| start_error(&paths.directory, error);
+    let is_own = |file: &&pb::MemberFile| expect_own(&named_by(file), settings, &paths.directory).is_ok();
+    let returning = match stored.as_ref().ok().and_then(Option::as_ref).filter(is_own) {
+        Some(file) if waiting::resume(&**home, member_file, file).map_err(at)? => Some(named_by(file)),
+        _ => None,
+    };
+    let founds = !settings.joins && returning.is_none();
+    let Examined { log, identity, scan, snapshots } = match examine(settings, &paths, founds, progress) {
+        Ok(examined) => examined,
+        Err(error) => return begin_repair(settings, home, stored, error.flaw().ok_or(error)?),
+    };
+    // Without the member file, an interrupted repair looks like an empty disk.
+    if let Err(error) = stored
+        && identity.is_none()
+        && home.evidence().map_err(at)?.is_some()
+    {
+        return Err(start_error(&paths.member(), error));
+    }
+    let engine = log.accept(&paths)?;
+    let new =
+        pb::Identity { format: file_format(0), cluster: settings.cluster, node: settings.id, ..Default::default() };
+    #[cfg(madsim)]
+    ringfence_probes::plant!(RepairedFounderFounds => let returning = None);
+    let identity = identity.map_or_else(|| write_identity(&*engine, returning.unwrap_or(new)), Ok).map_err(at)?;
+    snapshots.remove_unfinished().map_err(at)?;
+    member_file.accept(&identity);
+    Ok(Opened { engine, identity, scan, snapshots, repair: None })
+}
+
+/// Returns an empty disk in memory, on which the member waits for its readmission.
+fn begin_repair(
+    settings: &NodeSettings,
+    home: &Arc<dyn Home>,
+    stored: io::Result<Option<pb::MemberFile>>,
+    flaw: Flaw,
+) -> Result<Opened, StartError> {
+    let paths = home.paths();
+    let at = |error| start_error(&paths.directory, error);
+    let refused = |refusal| waiting::refused(&flaw, &refusal);
+    let file = match stored {
+        Err(error) if Flaw::of(&error, &paths.member()).is_none() => return Err(start_error(&paths.member(), error)),
+        stored => stored.ok().flatten(),
+    };
+    file.as_ref().map_or(Ok(()), |file| expect_own(&named_by(file), settings, &paths.directory))?;
+    if !settings.self_repair {
+        return Err(refused(Refusal::Off));
+    }
+    let file = file.ok_or_else(|| refused(Refusal::NoMemberFile))?;
+    let identity = named_by(&file);
+    #[cfg(madsim)]
+    ringfence_probes::plant!(AnyInstanceRepairs => let identity = pb::Identity { instance: 0, ..identity });
+    let repair = Repair::begin(home.clone(), file, flaw.clone()).map_err(at)?.map_err(refused)?;
+    let identity = write_identity(&*repair.standby, identity).map_err(at)?;
+    let (snapshots, _) = Snapshots::open(repair.standby.clone(), settings.cluster).map_err(at)?;
+    let engine = repair.standby.clone();
+    Ok(Opened { engine, identity, scan: Scan::default(), snapshots, repair: Some(Arc::new(repair)) })
+}
+
+/// The identity of a member that has only this file left. It knows the cluster's instance, so it
+/// founds no cluster and enters no other.
+fn named_by(file: &pb::MemberFile) -> pb::Identity {
+    let pb::MemberFile { format, cluster, node, instance, .. } = *file;
+    pb::Identity { format, cluster, node, instance, ..pb::Identity::default() }
+}
+
+/// Gives an empty log this identity, with a new disk id.
+fn write_identity(engine: &dyn LogEngine, identity: pb::Identity) -> io::Result<pb::Identity> {
+    let identity = pb::Identity { disk: random_id(), ..identity };
+    engine.write(&[record::mark(Mark::Identity, &identity)])?;
+    engine.sync()?;
+    Ok(identity)
 }
 
 /// Locks the directory for this process. The lock is held until the returned file is closed.
 pub fn lock(directory: &Path) -> Result<File, StartError> {
-    let path = directory.join(directory::LOCK);
+    let path = Paths::new(directory).lock();
     let file = File::create(&path).map_err(|error| start_error(&path, error))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
@@ -154,50 +215,12 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
 }
 
 /// Refuses a link to a volume that isn't mounted, whose files would otherwise count as lost.
-pub(crate) fn expect_link_targets(directory: &Path) -> Result<(), StartError> {
-    for name in ["log", "log/db", "log/conf", "log.synced", "snapshots"] {
-        let link = directory.join(name);
+pub(crate) fn expect_link_targets(paths: &Paths) -> Result<(), StartError> {
+    for link in paths.linkable() {
         let Ok(target) = fs::read_link(&link) else { continue };
         if !layout::exists(&link).map_err(|error| start_error(&link, error))? {
             return Err(StartError::DanglingLink { link, target });
         }
     }
     Ok(())
-}
-
-fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result<pb::Identity> {
-    let identity = pb::Identity {
-        format: file_format(0),
-        cluster: settings.cluster,
-        node: settings.id,
-        disk: random_id(),
-        ..pb::Identity::default()
-    };
-    engine.write(&[record::mark(Mark::Identity, &identity)])?;
-    engine.sync()?;
-    Ok(identity)
-}
-
-/// Checks that the stored identity belongs to this node, and that this release can read the data's
-/// format.
-pub(crate) fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
-    let path = path.to_owned();
-    if found.format > FORMAT {
-        return Err(StartError::NewerFormat { path, found: found.format, newest: FORMAT });
-    }
-    if found.cluster != settings.cluster {
-        return Err(StartError::OtherCluster { path, found: found.cluster, expected: settings.cluster });
-    }
-    if found.node != settings.id {
-        return Err(StartError::OtherNode { path, found: found.node, expected: settings.id });
-    }
-    Ok(())
-}
-
-fn damaged(Flaw { file, what }: Flaw) -> StartError {
-    StartError::Damaged { place: file.display().to_string(), what }
-}
-
-pub(crate) fn start_error(path: &Path, error: io::Error) -> StartError {
-    Flaw::of(&error, path).map_or_else(|| StartError::Io { path: path.to_owned(), error }, damaged)
 }

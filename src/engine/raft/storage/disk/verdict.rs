@@ -20,6 +20,7 @@ use ringfence_proto::storage::Identity;
 use crate::storage::{
     backends::{Flaw, layout},
     log_store::scan::Scan,
+    paths::{LOG, Paths, SNAPSHOTS},
     snapshots::SUFFIX,
 };
 
@@ -38,15 +39,15 @@ pub enum Verdict {
 ///
 /// # Errors
 /// A [`Flaw`] that names the missing file, or an I/O error from the disk.
-pub fn expect_files(directory: &Path) -> io::Result<()> {
+pub fn expect_files(paths: &Paths) -> io::Result<()> {
     let mut has_snapshots = false;
     // A start and a check list this folder again, and then report the error under its name.
-    if let Ok(entries) = fs::read_dir(directory.join("snapshots")) {
+    if let Ok(entries) = fs::read_dir(paths.snapshots()) {
         for entry in entries {
             has_snapshots |= entry?.file_name().to_string_lossy().ends_with(SUFFIX);
         }
     }
-    layout::expect_complete(&directory.join("log"), has_snapshots.then_some("snapshots exist"))
+    layout::expect_complete(paths, has_snapshots.then_some("snapshots exist"))
 }
 
 /// The readable contents of a disk.
@@ -74,19 +75,19 @@ impl Contents<'_> {
         let has_followed =
             identity.is_some_and(|identity| identity.takes_part) || log.vote.is_some_and(|vote| vote.committed);
         if has_snapshots && log.end().is_none() && !has_followed {
-            return refused("log", "it is empty, although snapshots exist");
+            return refused(LOG, "it is empty, although snapshots exist");
         }
         let is_unused = log.end().is_none() && log.vote.is_none() && log.committed.is_none();
         match identity {
             None if is_unused => return Verdict::Empty,
-            None => return refused("log", "the mark identity is missing"),
+            None => return refused(LOG, "the mark identity is missing"),
             Some(_) => {}
         }
         if let Some(purged) = log.purged.map(|purged| purged.index).filter(|purged| covered < Some(*purged)) {
             let what = format!("no whole snapshot covers the log's purged entries up to {purged}");
             return match unreadable {
                 Some(flaw) => Verdict::Refused(Flaw::new(&flaw.file, &format!("{}, so {what}", flaw.what))),
-                None => refused("snapshots", &what),
+                None => refused(SNAPSHOTS, &what),
             };
         }
         // Use the snapshot's last index as the log's end if that index is greater. After a snapshot
@@ -95,7 +96,7 @@ impl Contents<'_> {
         let end = log.end().max(covered);
         if let Some(committed) = log.committed.map(|id| id.index).filter(|committed| end < Some(*committed)) {
             let end = end.unwrap_or(0);
-            return refused("log", &format!("entry {committed} is marked as committed, but the log ends at {end}"));
+            return refused(LOG, &format!("entry {committed} is marked as committed, but the log ends at {end}"));
         }
         if is_unused && !has_followed { Verdict::Empty } else { Verdict::Whole }
     }

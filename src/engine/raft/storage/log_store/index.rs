@@ -3,7 +3,7 @@
 use super::{cache::Cache, record, sizes::Sizes};
 use crate::{
     codec,
-    storage::backends::{Mark, Write},
+    storage::backends::{Flaw, Mark, Write},
     types::{LogId, Vote},
 };
 
@@ -20,12 +20,18 @@ pub struct Index {
     pub committed_is_new: bool,
     pub cache: Cache,
     pub sizes: Sizes,
+    /// The first damage that was found since the log's files were last written anew.
+    pub damage: Option<Flaw>,
 }
 
 impl Index {
     /// The id of the last entry, even if it is purged.
     pub fn end(&self) -> Option<LogId> {
         self.last.or(self.purged)
+    }
+
+    pub fn note_damage(&mut self, flaw: Flaw) {
+        self.damage.get_or_insert(flaw);
     }
 
     /// Returns the write of the commit index if that is still due, and clears `committed_is_new`.

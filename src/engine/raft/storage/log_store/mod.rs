@@ -10,6 +10,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -39,9 +40,11 @@ use scan::Scan;
 use worker::{Job, Worker};
 
 use super::{
-    backends::{LogEngine, Mark, Write},
+    backends::{Flaw, LogEngine, Mark, Write, checking::finding},
     free_space::FreeSpace,
     growth::Growth,
+    pace::Pace,
+    paths::LOG,
     stall::Stall,
 };
 use crate::{
@@ -168,6 +171,30 @@ impl LogStore {
     pub async fn shrink(&self, room: u64) -> io::Result<()> {
         self.submit(|done| Job::Shrink { room, done }).await?;
         self.submit(|done| Job::Write { write: None, done }).await
+    }
+
+    /// Reads the log from the disk, and notes [damage](Self::damage) that a second reading
+    /// confirms. This call blocks.
+    ///
+    /// # Errors
+    /// If the check couldn't finish.
+    pub fn check(&self, pace: &Pace<'_>) -> io::Result<()> {
+        let engine = &self.shared.engine;
+        if let Some(flaw) = finding(LOG.as_ref(), || engine.check(pace))? {
+            self.shared.index.lock().note_damage(flaw);
+        }
+        Ok(())
+    }
+
+    /// The damage in the log's files, until [`Self::rewrite`] has replaced them.
+    pub fn damage(&self) -> Option<Flaw> {
+        self.shared.index.lock().damage.clone()
+    }
+
+    /// Writes the unpurged entries into new files, and moves the old ones into `evidence`. Other
+    /// writes wait meanwhile.
+    pub async fn rewrite(&self, evidence: Option<PathBuf>) -> io::Result<()> {
+        self.submit(|done| Job::Rewrite { evidence, done }).await
     }
 
     /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
@@ -308,7 +335,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if start < self.shared.sendable.load(Ordering::Acquire) && end_stream() {
             return Ok(Vec::new());
         }
-        let entries = self.read(start, end, tunable("replicate-bytes", REPLICATE_BYTES_MAX)).await?;
+        let entries = match self.read(start, end, tunable("replicate-bytes", REPLICATE_BYTES_MAX)).await {
+            Ok(entries) => entries,
+            // The repair purges these entries, and the follower then gets a snapshot.
+            Err(error) => {
+                let flaw = Flaw::unreadable(&error, LOG.as_ref()).filter(|_| end_stream()).ok_or(error)?;
+                self.shared.index.lock().note_damage(flaw);
+                return Ok(Vec::new());
+            }
+        };
         if begins_at(&entries, start) {
             return Ok(entries);
         }

@@ -24,6 +24,7 @@ impl Queue {
             while let first @ (Ok(_) | Err(RecvTimeoutError::Timeout)) = queue.recv_timeout(worker.patience()) {
                 run(&mut worker, first.ok(), queue.try_iter());
             }
+            worker.engine.close();
         };
         let thread = std::thread::Builder::new().name("storage".to_owned()).spawn(work)?;
         Ok(Self { jobs: Mutex::new(Some(jobs)), thread: Mutex::new(Some(thread)) })

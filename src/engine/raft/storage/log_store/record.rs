@@ -61,14 +61,15 @@ pub fn open_mark<M: Message + Default>(mark: Mark, value: &[u8]) -> io::Result<M
     codec::decode("mark", payload).map_err(|error| damaged(error.to_string()))
 }
 
-fn seal(place: &[u8], payload: &[u8]) -> Bytes {
+/// Puts a checksum of `place` and the payload before the payload.
+pub fn seal(place: &[u8], payload: &[u8]) -> Bytes {
     let mut sealed = Vec::with_capacity(CHECKSUM_BYTES + payload.len());
     sealed.extend_from_slice(&checksum(place, payload).to_be_bytes());
     sealed.extend_from_slice(payload);
     sealed.into()
 }
 
-fn unseal<'a>(place: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
+pub fn unseal<'a>(place: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
     let (sum, payload) = sealed.split_first_chunk::<CHECKSUM_BYTES>()?;
     (u32::from_be_bytes(*sum) == checksum(place, payload)).then_some(payload)
 }

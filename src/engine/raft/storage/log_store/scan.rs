@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     codec,
-    storage::backends::{LogEngine, Mark},
+    storage::backends::{Mark, ReadLog},
     types::{LogEntry, LogId, Vote},
 };
 
@@ -37,7 +37,7 @@ impl Scan {
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] with the location if the log is damaged, or an I/O error from
     /// the disk.
-    pub fn of(engine: &dyn LogEngine) -> io::Result<Self> {
+    pub fn of(engine: &dyn ReadLog) -> io::Result<Self> {
         Self::visiting(engine, |_| {})
     }
 
@@ -47,7 +47,7 @@ impl Scan {
     }
 
     /// Scans the log like [`Scan::of`], and also passes each entry to `visit`, in order.
-    pub fn visiting(engine: &dyn LogEngine, mut visit: impl FnMut(LogEntry)) -> io::Result<Self> {
+    pub fn visiting(engine: &dyn ReadLog, mut visit: impl FnMut(LogEntry)) -> io::Result<Self> {
         let vote = mark::<pb::Vote>(engine, Mark::Vote)?;
         let mut scan = Self {
             purged: mark::<pb::LogId>(engine, Mark::Purged)?.as_ref().map(codec::log_id_from),
@@ -92,6 +92,6 @@ impl Scan {
 }
 
 /// Reads and decodes a mark.
-pub fn mark<M: Message + Default>(engine: &dyn LogEngine, mark: Mark) -> io::Result<Option<M>> {
+pub fn mark<M: Message + Default>(engine: &dyn ReadLog, mark: Mark) -> io::Result<Option<M>> {
     engine.mark(mark)?.map(|value| record::open_mark(mark, &value)).transpose()
 }

@@ -7,6 +7,7 @@
 use std::{
     io,
     ops::Range,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -46,6 +47,8 @@ pub enum Job {
     /// Shrinks the log's file after this batch, if `room` free bytes are enough for that. `done` is
     /// notified just before the shrinking begins.
     Shrink { room: u64, done: Done },
+    /// Writes the log's files anew after this batch, and moves the old ones into `evidence`.
+    Rewrite { evidence: Option<PathBuf>, done: Done },
 }
 
 /// A caller that waits for a batch to become durable.
@@ -61,6 +64,7 @@ pub struct Batch {
     pub last: Option<u64>,
     /// The `room` of a [`Job::Shrink`].
     shrinks_within: Option<u64>,
+    rewrite: Option<(Option<PathBuf>, Done)>,
     begun: Instant,
 }
 
@@ -89,11 +93,15 @@ impl Worker {
     }
 
     /// Returns how long to wait for a job before the next call of [`Worker::begin`]. Now and then
-    /// it first checks the log's files, and stops the node if they were deleted or replaced.
+    /// it first checks that the log's files are in place, and stops the node if all are gone.
     pub fn patience(&mut self) -> Duration {
         if self.verified.elapsed() >= VERIFY_EVERY {
-            if let Err(flaw) = self.engine.verify() {
-                self.failure.set(format!("{flaw} while this member ran. {}", crate::errors::REMEDY));
+            match self.engine.verify() {
+                Err(flaw) if self.engine.is_abandoned() => {
+                    self.failure.set(format!("{flaw} while this member ran. {}", crate::errors::REMEDY));
+                }
+                Err(flaw) => self.index.lock().note_damage(flaw),
+                Ok(()) => {}
             }
             self.verified = Instant::now();
         }
@@ -120,7 +128,8 @@ impl Worker {
         if jobs.is_empty() && !self.has_more() {
             return None;
         }
-        let mut batch = Batch { writes: Vec::new(), waiters: Vec::new(), last: None, shrinks_within: None, begun };
+        let mut batch =
+            Batch { writes: Vec::new(), waiters: Vec::new(), last: None, shrinks_within: None, rewrite: None, begun };
         jobs.into_iter().for_each(|job| self.gather(job, &mut batch));
         self.stall.begun();
         Some(Batch { begun: Instant::now(), ..batch })
@@ -148,6 +157,9 @@ impl Worker {
         }
         if result.is_ok() {
             self.shrink(batch.shrinks_within);
+            if let Some((evidence, done)) = batch.rewrite {
+                let _ = done.send(self.rewrite(evidence));
+            }
             self.remove_some();
         }
     }
@@ -183,6 +195,7 @@ impl Worker {
                 batch.shrinks_within = Some(room);
                 Waiter::Other(done)
             }
+            Job::Rewrite { evidence, done } => return batch.rewrite = Some((evidence, done)),
         };
         batch.waiters.push(waiter);
     }
@@ -210,6 +223,15 @@ impl Worker {
             self.failure.set_by_disk("the log can't be rewritten", &error);
         }
         self.stall.ended();
+    }
+
+    fn rewrite(&mut self, evidence: Option<PathBuf>) -> io::Result<()> {
+        self.stall.begun();
+        let rewritten = self.engine.rewrite(self.removing.end, evidence.as_deref());
+        self.stall.ended();
+        rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))??;
+        self.index.lock().damage = None;
+        Ok(())
     }
 
     fn remove_some(&mut self) {

@@ -11,6 +11,8 @@ use ringfence_machine::page_cache;
 use crate::storage::{
     backends::rules::{Rule, kept},
     disk::directory::{create_all, give_to_owner},
+    pace::Pace,
+    stored_file::StoredFile,
 };
 
 /// The number of unsynced bytes after which a file is synced.
@@ -37,6 +39,9 @@ pub trait Files: Send + Sync + 'static {
     /// Opens a file for reading, and returns its length too. The reader keeps working even if the
     /// file is removed meanwhile.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
+
+    /// Opens a file for reading from the disk itself, at this pace.
+    fn open_stored<'a>(&self, name: &str, pace: &'a Pace<'a>) -> io::Result<Box<dyn Read + 'a>>;
 
     /// Renames a synced file. The rename is durable when this returns.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
@@ -74,7 +79,12 @@ impl RealFiles {
         sync_parent(directory)?;
         // An earlier process may have ended between a rename and its sync.
         File::open(directory)?.sync_all()?;
-        Ok(Self { directory: directory.to_owned() })
+        Ok(Self::at(directory))
+    }
+
+    /// Like [`RealFiles::open`], but changes nothing. A missing directory counts as empty.
+    pub fn at(directory: &Path) -> Self {
+        Self { directory: directory.to_owned() }
     }
 }
 
@@ -111,7 +121,11 @@ impl FileWriter for io::BufWriter<IncrementalSync> {
 impl Files for RealFiles {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
+        let entries = match fs::read_dir(&self.directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
+            listed => listed?,
+        };
+        for entry in entries {
             // Snapshot names are UTF-8, so skip all other names.
             names.extend(entry?.file_name().into_string().ok());
         }
@@ -138,6 +152,10 @@ impl Files for RealFiles {
         let file = File::open(self.directory.join(name))?;
         let length = file.metadata()?.len();
         Ok((Box::new(io::BufReader::new(file)), length))
+    }
+
+    fn open_stored<'a>(&self, name: &str, pace: &'a Pace<'a>) -> io::Result<Box<dyn Read + 'a>> {
+        Ok(Box::new(StoredFile::open(&self.directory.join(name), pace)?.buffered()))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

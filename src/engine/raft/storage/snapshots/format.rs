@@ -59,6 +59,14 @@ pub fn verify(input: &mut dyn Read, cluster: u64) -> io::Result<()> {
     frames.expect_end()
 }
 
+/// Reads the metadata from the beginning of a snapshot.
+///
+/// # Errors
+/// [`io::ErrorKind::UnexpectedEof`] if more bytes are needed.
+pub fn read_meta(mut beginning: &[u8]) -> io::Result<SnapshotMeta> {
+    meta_from(open(&mut beginning)?.0)
+}
+
 /// Checks that a snapshot belongs to this cluster.
 ///
 /// # Errors

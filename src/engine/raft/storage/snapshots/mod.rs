@@ -6,9 +6,9 @@
 //! purged beyond the older snapshot ([`super::log_store::LogStore::keep_above`]). Only a
 //! member that runs out of space gives the older one up.
 //!
-//! A file is verified at startup and before it is sent. A damaged file is never used or deleted.
-//! When the next snapshot is written, the damaged file is renamed and kept as evidence of a failing
-//! disk.
+//! A file is verified at startup, by the member's regular checks, and before it is sent. A damaged
+//! file is never used or deleted. When the next snapshot is written, the damaged file is renamed
+//! and kept as evidence of a failing disk.
 
 use std::{
     io::{self, Read},
@@ -30,14 +30,16 @@ use files::{FileWriter, Files};
 use super::{
     backends::{
         Flaw,
+        checking::finding,
         rules::{Rule, kept},
     },
     growth::Growth,
+    pace::Pace,
     progress::Progress,
 };
 use crate::{
     runtime::bulky::discard,
-    types::{LogId, SnapshotMeta, TypeConfig},
+    types::{LeaderId, LogId, SnapshotMeta, TypeConfig},
 };
 
 const KEEP: usize = 2;
@@ -48,6 +50,9 @@ const UNFINISHED: &str = ".tmp";
 /// The suffix of damaged snapshots that were set aside.
 const DAMAGED: &str = ".damaged";
 pub const SUFFIX: &str = ".snapshot";
+
+/// The snapshots that are damaged, or that the disk has failed to read, the newest first.
+pub type Skipped = Vec<(String, io::Error)>;
 
 /// A snapshot's metadata and file, as openraft passes them around.
 pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Box<SnapshotFile>>;
@@ -96,6 +101,8 @@ struct Inner {
     current: Mutex<Option<Current>>,
     /// The names of damaged files. They are renamed when the next snapshot is written.
     refused: Mutex<Vec<String>>,
+    /// The damage that [`Snapshots::take_findings`] hasn't returned yet.
+    findings: Mutex<Vec<Flaw>>,
     /// The log's growth counter, through which a replacement for a damaged snapshot is requested.
     growth: OnceLock<Arc<Growth>>,
     /// The counter for temporary file names.
@@ -104,13 +111,13 @@ struct Inner {
 
 impl Snapshots {
     /// Opens the directory, reads the newest intact snapshot, and caches its decoded state. Also
-    /// returns a `Flaw` for each newer file that is damaged. Changes nothing on disk.
-    pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Vec<Flaw>)> {
+    /// returns the name and the error of each newer file. Changes nothing on disk.
+    pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Skipped)> {
         Self::open_with(files, cluster, &Progress::default())
     }
 
     /// Opens the directory like [`Snapshots::open`], and notes its steps in `progress`.
-    pub fn open_with(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Vec<Flaw>)> {
+    pub fn open_with(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Skipped)> {
         let mut names = files.list()?;
         names.retain(|name| name.ends_with(SUFFIX));
         names.sort();
@@ -120,6 +127,7 @@ impl Snapshots {
             cluster,
             current: Mutex::default(),
             refused: Mutex::default(),
+            findings: Mutex::default(),
             growth: OnceLock::new(),
             unfinished: AtomicU64::new(0),
         };
@@ -134,8 +142,8 @@ impl Snapshots {
                     break;
                 }
                 Err(error) => {
-                    refused.push(Flaw::new(name.as_ref(), &error.to_string()));
-                    snapshots.inner.refused.lock().push(name);
+                    snapshots.note_damage(&name, &error.to_string());
+                    refused.push((name, error));
                 }
             }
         }
@@ -250,19 +258,51 @@ impl Snapshots {
     /// newest snapshot.
     fn refuse(&self, name: &str, why: &dyn std::fmt::Display) -> io::Error {
         if self.inner.current.lock().as_ref().is_some_and(|current| current.name == name) {
-            let mut refused = self.inner.refused.lock();
-            if !refused.iter().any(|known| known == name) {
-                tracing::error!(
-                    file = name,
-                    %why,
-                    "a snapshot file is damaged or gone. Nothing is lost: a new one is written from memory, and this \
-                     one is kept as *{DAMAGED}. Check the disk"
-                );
-                refused.push(name.to_owned());
-            }
+            self.note_damage(name, &why.to_string());
             self.inner.growth.get().inspect(|growth| growth.request_snapshot());
         }
         io::Error::new(io::ErrorKind::InvalidData, format!("snapshot file {name}: {why}"))
+    }
+
+    fn note_damage(&self, name: &str, what: &str) {
+        let mut refused = self.inner.refused.lock();
+        if !refused.iter().any(|known| known == name) {
+            refused.push(name.to_owned());
+            self.inner.findings.lock().push(Flaw::new(name.as_ref(), what));
+        }
+    }
+
+    /// Reads the snapshots from the disk, and notes the damaged ones. This call blocks.
+    ///
+    /// # Errors
+    /// If the check couldn't finish.
+    pub fn check(&self, pace: &Pace<'_>) -> io::Result<()> {
+        let newest = || self.inner.current.lock().as_ref().map(|current| current.name.clone());
+        let mut names = self.inner.files.list()?;
+        names.extend(newest().filter(|newest| !names.contains(newest)));
+        for name in names.iter().filter(|name| name.ends_with(SUFFIX)) {
+            let verify = || match self.inner.files.open_stored(name, pace) {
+                // A newer snapshot has replaced it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && newest().as_ref() != Some(name) => Ok(()),
+                opened => format::verify(&mut *opened?, self.inner.cluster),
+            };
+            if !self.inner.refused.lock().contains(name)
+                && let Some(flaw) = finding(name.as_ref(), verify)?
+            {
+                self.note_damage(name, &flaw.what);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the damage that was found since the last call. The files have no directory.
+    pub fn take_findings(&self) -> Vec<Flaw> {
+        std::mem::take(&mut self.inner.findings.lock())
+    }
+
+    /// Whether a damaged file awaits the next snapshot.
+    pub fn has_damage(&self) -> bool {
+        !self.inner.refused.lock().is_empty()
     }
 
     /// Renames damaged files, so that they aren't overwritten or pruned when a new snapshot is
@@ -398,9 +438,14 @@ fn name(last: Option<&LogId>) -> String {
     format!("{index:020}-{term:020}{SUFFIX}")
 }
 
-/// Parses a snapshot's file name, and returns the index of the last entry that it covers.
+/// Parses a snapshot's file name. The name lacks the id of the entry's leader, so that is 0.
+pub fn last_entry(name: &str) -> Option<LogId> {
+    let (index, term) = name.strip_suffix(SUFFIX)?.split_once('-')?;
+    Some(LogId { leader_id: LeaderId { term: term.parse().ok()?, node_id: 0 }, index: index.parse().ok()? })
+}
+
 fn covered(name: &str) -> Option<u64> {
-    name.split_once('-')?.0.parse().ok()
+    last_entry(name).map(|last| last.index)
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
 
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
         assert_eq!(refused.len(), 1, "{refused:?}");
-        assert_eq!(refused[0].file.to_str(), Some(&*newest));
+        assert_eq!(refused[0].0, newest);
         let (current, file) = snapshots.current().unwrap();
         assert_eq!(current, meta(30));
         assert_eq!(hash(&snapshots.install(&current, file).unwrap()), hash(&states[2]));

@@ -14,7 +14,12 @@ mod machine;
 pub(crate) mod passwords;
 pub(crate) mod tokens;
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 
@@ -37,7 +42,7 @@ pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 #[derive(Default)]
 pub struct Identities {
     jwt: Option<Arc<Issuer>>,
-    machine: Option<String>,
+    machine: Arc<OnceLock<String>>,
     cache: Mutex<HashMap<String, Principal>>,
     pub(crate) logins: Logins,
 }
@@ -48,17 +53,21 @@ pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
 }
 
 impl Identities {
-    /// Creates the authenticator. It accepts JWTs from `jwt`, and writes a new machine token into
-    /// `directory`.
-    pub fn new(jwt: Option<Issuer>, directory: Option<&PathBuf>) -> Self {
-        let machine = directory.and_then(|directory| match machine::write(directory) {
-            Ok(token) => Some(token),
+    /// Creates the authenticator, which accepts JWTs from `jwt`.
+    pub fn new(jwt: Option<Issuer>) -> Self {
+        Self { jwt: jwt.map(Arc::new), ..Self::default() }
+    }
+
+    /// Returns a call that writes a new machine token into `directory`. This authenticator accepts
+    /// the token from then on.
+    pub fn machine_token_writer(&self, directory: PathBuf) -> impl FnOnce() + Send + use<> {
+        let token = self.machine.clone();
+        move || match machine::write(&directory) {
+            Ok(written) => drop(token.set(written)),
             Err(error) => {
                 tracing::warn!(%error, "the machine token can't be written, so it can't be used to regain access");
-                None
             }
-        });
-        Self { jwt: jwt.map(Arc::new), machine, ..Self::default() }
+        }
     }
 
     /// Returns the principal for these credentials. A token takes precedence over a certificate.
@@ -73,7 +82,7 @@ impl Identities {
     }
 
     fn by_token(&self, token: &str) -> Result<Principal, Rejection> {
-        match &self.machine {
+        match self.machine.get() {
             Some(machine) if machine::is(machine, token) => Ok(Principal::of_the_machine()),
             _ if tokens::is_own(token) => {
                 Ok(tokens::principal(token).unwrap_or_else(|| Principal::rejected("the token is damaged")))

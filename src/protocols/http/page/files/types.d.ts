@@ -110,6 +110,9 @@ type MemberHealth = {
   behind_entries: number | null;
   sync_p99_ms: number | null;
   disk_total_bytes: number | null;
+  files_checked_wall_ms: number | null;
+  damage_findings: number | null;
+  damage_repairs: number | null;
 };
 type Problem = {
   kind: string;

@@ -47,8 +47,8 @@ fn spawned_calls() -> Vec<&'static str> {
             run_with(|term| async move { ship(&term, text).await }, |error| error.to_string() == text);
         Client => flush(), open_session(any()), watch(any()), watch_when_available(any()),
             set_node_acl(text, any(), true);
-        Cluster => backup(), stale_backup(), status(true), status_as_sent(), members(), add_learner(1, text, text),
-            promote(1, true), remove(1, true), transfer_leader(None);
+        Cluster => backup(), stale_backup(), status(true), status_as_sent(), file_checks(), members(),
+            add_learner(1, text, text), promote(1, true), remove(1, true), transfer_leader(None);
         Election => leader(), proclaim(1, 1, text), resign(1);
         FencedKv<'_> => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
             delete_with(any()), txn(any()), apply(any());

@@ -1,10 +1,12 @@
 //! `ringfence cluster`, with the subcommands `status`, `health`, `members`, `add`, `promote`,
 //! `remove` and `transfer-leader`.
 
+mod file_checks;
 pub mod health;
 mod report;
 
 use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
+use ringfence_proto::v1::FileChecks;
 
 use self::report::Report;
 use crate::args::cluster::ClusterCommand;
@@ -20,9 +22,11 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     let members = match command {
         ClusterCommand::Status => {
             let Report { status, problems, .. } = Report::ask(context, false).await?;
+            // Earlier versions lack this call.
+            let checks = context.impatient().cluster().file_checks().await.unwrap_or_default();
             return context.finish(
-                || status_object(&status).field("problems", &problems[..]),
-                || status_lines(&status, &problems),
+                || status_object(&status, &checks).field("problems", &problems[..]),
+                || status_lines(&status, &problems, &checks),
             );
         }
         ClusterCommand::Health => return crate::commands::cluster::health::run(context).await,
@@ -88,7 +92,7 @@ fn role(leads: bool, voter: bool) -> &'static str {
     }
 }
 
-fn status_object(status: &ClusterStatus) -> Object {
+fn status_object(status: &ClusterStatus, checks: &[FileChecks]) -> Object {
     Object::new()
         .field("leader", status.leader)
         .field("term", status.term)
@@ -96,14 +100,15 @@ fn status_object(status: &ClusterStatus) -> Object {
         .field("cluster_id", format!("{:016x}", status.cluster_id))
         .field("answered_by", status.answered_by)
         .field("rescue", status.rescue.clone())
-        .list("members", status.members.iter().map(member_object))
+        .list("members", status.members.iter().map(|member| member_object(member, checks)))
 }
 
-fn member_object(member: &MemberStatus) -> Object {
+fn member_object(member: &MemberStatus, checks: &[FileChecks]) -> Object {
     let object = member_fields(&member.member).field("reachable", member.reachable);
     if !member.reachable {
         return object.field("error", member.error.as_str());
     }
+    let checks = checks.iter().find(|checks| checks.node_id == member.member.id);
     object
         .field("leader", member.leader)
         .field("term", member.term)
@@ -127,6 +132,9 @@ fn member_object(member: &MemberStatus) -> Object {
         .field("disk_free_bytes", member.disk_free_bytes)
         .field("disk_full", member.disk_full)
         .field("disk_stalled", member.disk_stalled)
+        .field("files_checked_wall_ms", checks.map(|checks| checks.checked_wall_ms))
+        .field("damage_findings", checks.map(|checks| checks.findings))
+        .field("damage_repairs", checks.map(|checks| checks.repairs))
         .field("waits_for", member.waits_for.clone())
         .field("version", member.version.as_str())
         .field("commit", member.commit.clone())
@@ -159,7 +167,7 @@ const STATUS_HEADER: &[&str] = &[
     "ID", "ROLE", "ADDRESS", "TERM", "APPLIED", "REVISION", "KEYS", "SESSIONS", "DISK", "VERSION", "UPTIME", "COMMIT",
 ];
 
-fn status_lines(status: &ClusterStatus, problems: &[String]) -> String {
+fn status_lines(status: &ClusterStatus, problems: &[String], checks: &[FileChecks]) -> String {
     let leader = match (status.leader, status.members.iter().find_map(|member| member.leader)) {
         (Some(id), _) => format!("leader {id}"),
         (None, _) if was_removed(status) => format!("node {} was removed", status.answered_by),
@@ -176,6 +184,7 @@ fn status_lines(status: &ClusterStatus, problems: &[String]) -> String {
     let rows = status.members.iter().map(|member| member_row(member, status.leader));
     lines.push_str(&aligned(STATUS_HEADER, rows));
     problems.iter().for_each(|problem| lines.push_str(&format!("{}\n", escape(problem.as_bytes()))));
+    lines.push_str(&file_checks::line(checks, std::time::UNIX_EPOCH.elapsed().map_or(0, ms)));
     lines.push_str(&state_line(status).unwrap_or_default());
     for member in &status.members {
         for bounded in &member.bounded {

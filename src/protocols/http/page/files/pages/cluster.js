@@ -48,7 +48,19 @@ export function view(timeline, place, overview) {
       leaders(timeline.leaders),
     ),
     html`<p class="foot">Term ${number(cluster.term)}, revision ${number(cluster.revision)}</p>`,
+    filesChecked(nodes),
   ];
+}
+
+/** @param {MemberHealth[]} nodes */
+function filesChecked(nodes) {
+  const parts = nodes.flatMap(
+    ({ id, files_checked_wall_ms: wall, damage_findings: found, damage_repairs: repaired }) => {
+      const counts = found ? ` (damage found: ${number(found)}, repaired: ${number(repaired ?? 0)})` : "";
+      return wall ? [`node ${id} ${age(wall)} ago${counts}`] : [];
+    },
+  );
+  return parts.length ? html`<p class="foot">Files checked: ${parts.join(", ")}</p>` : "";
 }
 
 /** @param {number} share */

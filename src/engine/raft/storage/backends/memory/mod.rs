@@ -9,6 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Read},
     ops::Range,
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -16,8 +17,14 @@ use std::{
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
-use super::{LogEngine, Mark, Write};
-use crate::storage::snapshots::files::{FileWriter, Files};
+use super::{Flaw, LogEngine, Mark, ReadLog, Write};
+use crate::storage::{
+    pace::Pace,
+    paths::LOG,
+    snapshots::files::{FileWriter, Files},
+};
+
+mod home;
 
 /// A simulated disk. Its contents survive when a node stops and restarts within the same process.
 /// Clones refer to the same disk.
@@ -40,6 +47,15 @@ struct Inner {
     files: BTreeMap<String, Bytes>,
     /// The files whose content is only in the cache, because their sync failed.
     unwritten: BTreeSet<String>,
+    /// The records in which a bit has flipped, as they are now.
+    rotten: BTreeMap<u64, Bytes>,
+    /// The contents of the files in which a bit has flipped.
+    flipped: Vec<Bytes>,
+    member_file: Option<Bytes>,
+    /// The folders in `.damaged`, and whether a repair has moved the log into each.
+    evidence: BTreeMap<String, bool>,
+    reads_until_failure: Option<u32>,
+    steps_until_crash: Option<u32>,
     fail_syncs: bool,
     hold_syncs: bool,
     full: bool,
@@ -64,6 +80,12 @@ impl Inner {
         }
         self.store(usize::MAX);
         Ok(())
+    }
+
+    /// The index of the first damaged record from index `first` on.
+    fn rotten_from(&self, first: u64) -> Option<u64> {
+        let mut rotten = self.rotten.range(first..);
+        rotten.find(|(index, bytes)| self.log.records.get(index) == Some(bytes)).map(|(index, _)| *index)
     }
 
     /// A file's content as the disk has it: an unwritten block reads as zeros.
@@ -122,7 +144,7 @@ impl MemoryDisk {
         self.inner.lock().generation += 1;
     }
 
-    /// Syncs the log and drops its cache, as [`DiskEngine::open`](super::disk::DiskEngine::open)
+    /// Syncs the log and drops its cache, as [`Candidate::open`](super::disk::Candidate::open)
     /// does on a real disk.
     pub(crate) fn reload_log(&self) -> io::Result<()> {
         let mut inner = self.inner.lock();
@@ -161,13 +183,14 @@ impl MemoryDisk {
 
     /// Cuts the power and replaces all data with the durable data of `copy`.
     pub fn roll_back_to(&self, copy: &Self) {
-        let (synced, files) = {
+        let (synced, files, beside) = {
             let copy = copy.inner.lock();
-            (copy.synced.clone(), copy.stored_files())
+            (copy.synced.clone(), copy.stored_files(), (copy.member_file.clone(), copy.evidence.clone()))
         };
         self.crash();
         let mut inner = self.inner.lock();
         (inner.log, inner.synced, inner.files) = (synced.clone(), synced, files);
+        (inner.member_file, inner.evidence) = beside;
     }
 
     /// How many writes a crash would lose now.
@@ -186,14 +209,15 @@ impl MemoryDisk {
         self.released.notify_all();
     }
 
-    /// Flips one bit in the record at this index. Returns false if there is no such record.
+    /// Flips one bit in the record at this index, and returns false if there is no such record. A
+    /// second call undoes that.
     pub fn damage(&self, index: u64) -> bool {
         let mut inner = self.inner.lock();
         let Some(record) = inner.synced.records.get(&index) else { return false };
-        let mut bytes = record.to_vec();
-        let Some(byte) = bytes.last_mut() else { return false };
-        *byte ^= 1;
-        let bytes = Bytes::from(bytes);
+        let bytes = flipped(record);
+        if inner.rotten.remove(&index).as_ref() != inner.synced.records.get(&index) {
+            inner.rotten.insert(index, bytes.clone());
+        }
         inner.synced.records.insert(index, bytes.clone());
         inner.log.records.insert(index, bytes);
         true
@@ -244,6 +268,23 @@ impl MemoryDisk {
     }
 }
 
+fn flipped(bytes: &[u8]) -> Bytes {
+    let mut bytes = bytes.to_vec();
+    bytes.last_mut().into_iter().for_each(|byte| *byte ^= 1);
+    bytes.into()
+}
+
+/// Counts one event. Returns true, once, if the count was at 0.
+fn counts_down(left: &mut Option<u32>) -> bool {
+    let is_due = *left == Some(0);
+    *left = left.and_then(|left| left.checked_sub(1));
+    is_due
+}
+
+fn rotten(index: u64) -> io::Error {
+    Flaw::new(LOG.as_ref(), &format!("record {index} is damaged")).into()
+}
+
 fn no_file(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file"))
 }
@@ -257,7 +298,7 @@ fn full() -> io::Error {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Handle {
+pub struct Handle {
     generation: u64,
     disk: MemoryDisk,
 }
@@ -269,6 +310,41 @@ impl Handle {
             return Err(io::Error::other("the disk is gone: the process has ended, or power was cut"));
         }
         Ok(use_it(&mut inner))
+    }
+
+    fn reading<T>(&self, read: impl FnOnce(&mut Inner) -> T) -> io::Result<T> {
+        self.with(|inner| match counts_down(&mut inner.reads_until_failure) {
+            true => Err(rustix::io::Errno::IO.into()),
+            false => Ok(read(inner)),
+        })?
+    }
+}
+
+impl ReadLog for Handle {
+    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
+        if indexes.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.reading(|inner| {
+            let mut bytes = 0;
+            let within = inner.log.records.range(indexes).take_while(|(_, record)| {
+                let fits = bytes < bytes_max;
+                bytes += record.len();
+                fits
+            });
+            within.map(|(index, record)| (*index, record.clone())).collect()
+        })
+    }
+
+    fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
+        self.reading(|inner| {
+            let records = &inner.log.records;
+            Some((*records.first_key_value()?.0, *records.last_key_value()?.0))
+        })
+    }
+
+    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
+        self.reading(|inner| inner.log.marks.get(&mark).cloned())
     }
 }
 
@@ -298,30 +374,16 @@ impl LogEngine for Handle {
         self.write(&[Write::Remove { indexes: indexes.start..end }]).map(|()| end)
     }
 
-    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        if indexes.is_empty() {
-            return Ok(Vec::new());
+    fn check(&self, _pace: &Pace<'_>) -> io::Result<()> {
+        self.reading(|inner| inner.rotten_from(0))?.map_or(Ok(()), |index| Err(rotten(index)))
+    }
+
+    fn rewrite(&self, first: u64, _evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+        if let Some(index) = self.with(|inner| inner.rotten_from(first))? {
+            return Ok(Err(rotten(index)));
         }
-        self.with(|inner| {
-            let mut bytes = 0;
-            let within = inner.log.records.range(indexes).take_while(|(_, record)| {
-                let fits = bytes < bytes_max;
-                bytes += record.len();
-                fits
-            });
-            within.map(|(index, record)| (*index, record.clone())).collect()
-        })
-    }
-
-    fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
-        self.with(|inner| {
-            let records = &inner.log.records;
-            Some((*records.first_key_value()?.0, *records.last_key_value()?.0))
-        })
-    }
-
-    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
-        self.with(|inner| inner.log.marks.get(&mark).cloned())
+        self.write(&[Write::Remove { indexes: 0..first }])?;
+        self.sync().map(Ok)
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -350,7 +412,7 @@ impl Files for Handle {
     }
 
     fn reload(&self, name: &str) -> io::Result<()> {
-        self.with(|inner| {
+        self.reading(|inner| {
             let stored = inner.stored_file(name).ok_or_else(|| no_file(name))?;
             inner.files.insert(name.to_owned(), stored);
             Ok(())
@@ -361,6 +423,11 @@ impl Files for Handle {
         let bytes = self.with(|inner| inner.files.get(name).cloned())?.ok_or_else(|| no_file(name))?;
         let length = bytes.len() as u64;
         Ok((Box::new(io::Cursor::new(bytes)), length))
+    }
+
+    fn open_stored<'a>(&self, name: &str, _pace: &'a Pace<'a>) -> io::Result<Box<dyn Read + 'a>> {
+        let bytes = self.reading(|inner| inner.stored_file(name))?.ok_or_else(|| no_file(name))?;
+        Ok(Box::new(io::Cursor::new(bytes)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -1,0 +1,73 @@
+//! The part of a [repair](crate::storage::repair) that involves the other members.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft_rt::AsyncRuntime;
+use ringfence_consensus::AlarmKind;
+use ringfence_proto::peer as pb;
+use ringfence_replica::blocking;
+use tonic::Status;
+
+use super::parts::Parts;
+use crate::{
+    alarms::alarm,
+    failure::{Ending, Stop},
+    runtime::Runtime,
+    storage::repair::waiting::{LOG_BYTES, Repair},
+    types::SnapshotMeta,
+};
+
+const POLL_EVERY: Duration = Duration::from_millis(250);
+
+impl Parts {
+    /// Reports the damage on which this member has started, and ends the member if it waits in
+    /// vain.
+    pub fn await_barrier(self: &Arc<Self>) {
+        let Some(repair) = self.disk.waiting_repair().cloned() else { return };
+        let message = format!(
+            "member {} has started on damaged files ({}). They stay in place until the leader has committed an entry \
+             without this member. It then keeps them in .damaged, and gets everything from the leader",
+            self.settings.id, repair.flaw
+        );
+        self.admission.alarms.raise(self.settings.id, alarm(AlarmKind::Damaged, message));
+        self.file_checks.lock().findings += 1;
+        let parts = self.clone();
+        Runtime::spawn(async move { parts.stopping.run(parts.give_up_in_time(&repair)).await });
+    }
+
+    async fn give_up_in_time(&self, repair: &Repair) {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(RepairWithoutBarrier => super::mistakes::repair_at_once(&self.disk, repair).await);
+        while repair.is_waiting() {
+            if let Some(error) = repair.has_failed() {
+                return self.failure.end(Ending { message: error.to_string(), stop: Stop::Refused });
+            }
+            Runtime::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Notes a message that only a leader sends.
+    pub fn note_leaders_call(&self, sender: Option<&pb::Sender>) {
+        if let Some(repair) = self.disk.waiting_repair().filter(|_| sender.is_some_and(|sender| sender.readmits)) {
+            repair.heard_leader();
+        }
+    }
+
+    /// Replaces the damaged files with empty ones, now that a leader sends the snapshot `sent` of
+    /// this many bytes to readmit this member.
+    ///
+    /// # Errors
+    /// If the files stay, or the disk fails.
+    pub async fn leave_damaged_files(self: &Arc<Self>, sent: SnapshotMeta, bytes: u64) -> Result<(), Status> {
+        let Some(repair) = self.disk.waiting_repair().cloned() else { return Ok(()) };
+        let has_room = self.disk.free_space.holds(bytes.saturating_add(LOG_BYTES));
+        let (parts, identity) = (self.clone(), self.disk.identity.get().await);
+        // This goes on even if the leader's call ends.
+        let replace = move || {
+            let replaced = repair.replace_files(&sent, has_room, &parts.disk.identity.member_file, &identity);
+            replaced.inspect_err(|error| parts.failure.set_by_disk("the damaged files can't be replaced", error))
+        };
+        let replaced = blocking(replace).await.flatten().map_err(|error| Status::internal(error.to_string()))?;
+        replaced.map_err(|why| Status::resource_exhausted(format!("the member keeps its damaged files, because {why}")))
+    }
+}

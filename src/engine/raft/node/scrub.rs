@@ -1,0 +1,221 @@
+//! Checks a running member's files, and writes damaged ones anew.
+//!
+//! The member has its whole state in memory, so it needs no other member for that. It never exits
+//! for damage, because the exits of two members could discard the last good copies.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use openraft_rt::AsyncRuntime;
+use ringfence_consensus::AlarmKind;
+use ringfence_replica::{Replica, blocking};
+use tokio::time::Instant;
+
+use super::reclaim::{Reclaimer, wait_for};
+use crate::{
+    DataPlace,
+    alarms::alarm,
+    membership::{participation::Stage, parts::Parts},
+    runtime::Runtime,
+    storage::{
+        backends::Flaw,
+        growth::share_of,
+        pace::Pace,
+        repair::{
+            home::{Home, folder_name},
+            rules,
+            waiting::wall_ms,
+        },
+    },
+};
+
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How often the member looks whether `.damaged` exists.
+const EVIDENCE_EVERY: Duration = Duration::from_secs(2);
+/// The pause after a repair that has failed. Each attempt may write a snapshot.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// A dying disk gives ever more findings, so only this many a day get a folder in `.damaged`.
+const FOLDERS_A_DAY_MAX: usize = 3;
+/// A damaged log is kept only if this many such logs would fit beside the reserve.
+const KEPT_LOGS_FIT: u64 = 4;
+
+/// Starts the tasks, which run until the node stops.
+pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
+    // Nothing but a check notices damage to a simulated disk.
+    if parts.settings.scrub_interval.is_zero() && matches!(parts.settings.data, DataPlace::Memory(_)) {
+        return;
+    }
+    let scrubber = Scrubber { parts: parts.clone(), reclaimer: Reclaimer::new(parts, replica) };
+    Runtime::spawn(async move {
+        let work = async {
+            scrubber.await_own_files().await;
+            futures::future::join3(scrubber.keep_checking(), scrubber.keep_mending(), scrubber.keep_warning()).await
+        };
+        scrubber.parts.stopping.run(work).await;
+    });
+}
+
+struct Scrubber {
+    parts: Arc<Parts>,
+    reclaimer: Reclaimer,
+}
+
+impl Scrubber {
+    /// Waits for the end of a repair that began with the member's start.
+    async fn await_own_files(&self) {
+        if self.parts.disk.repair.is_some() {
+            while self.parts.participation.stage() != Stage::TakesPart {
+                Runtime::sleep(POLL_EVERY / 5).await;
+            }
+            self.repaired().await;
+        }
+    }
+
+    async fn keep_checking(&self) {
+        let (interval, id) = (self.parts.settings.scrub_interval, self.parts.settings.id);
+        if interval.is_zero() {
+            return;
+        }
+        // Members that start together check at different times.
+        let mut due = Instant::now() + Duration::from_millis(share_of(id, interval.as_millis() as u64));
+        loop {
+            Runtime::sleep(due.saturating_duration_since(Instant::now())).await;
+            due = Instant::now() + interval;
+            match self.check().await {
+                Ok(()) => self.parts.file_checks.lock().checked_wall_ms = wall_ms(),
+                Err(error) => tracing::warn!(%error, "this member couldn't finish the check of its files"),
+            }
+        }
+    }
+
+    async fn check(&self) -> io::Result<()> {
+        let (disk, stopping) = (self.parts.disk.clone(), self.parts.stopping.clone());
+        let check = move || {
+            let is_stopping = || stopping.is_stopping();
+            let log = disk.log.check(&Pace::gentle(&is_stopping));
+            let snapshots = disk.snapshots.check(&Pace::gentle(&is_stopping));
+            (log.and(snapshots), disk.identity.member_file.mend())
+        };
+        let (checked, mended) = blocking(check).await?;
+        if let Some(flaw) = mended? {
+            self.report(&[flaw]).await;
+            self.repaired().await;
+        }
+        checked
+    }
+
+    async fn keep_mending(&self) {
+        let disk = &self.parts.disk;
+        loop {
+            Runtime::sleep(POLL_EVERY).await;
+            let (log, paths) = (disk.log.damage(), disk.home.paths());
+            // Files that the storage knows only by name are in the data directory, or in
+            // `snapshots`.
+            let within = |folder: PathBuf| move |flaw: Flaw| Flaw { file: folder.join(flaw.file), ..flaw };
+            let mut flaws: Vec<Flaw> =
+                disk.snapshots.take_findings().into_iter().map(within(paths.snapshots())).collect();
+            flaws.extend(log.clone().map(|flaw| match flaw.file.starts_with(&paths.directory) {
+                true => flaw,
+                false => within(paths.directory.clone())(flaw),
+            }));
+            if flaws.is_empty() {
+                continue;
+            }
+            let evidence = self.report(&flaws).await;
+            while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
+                tracing::warn!(%error, next_try_in = ?RETRY_PAUSE, "the damaged files can't be written anew yet");
+                self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
+                Runtime::sleep(RETRY_PAUSE).await;
+            }
+            tracing::info!("this member has written its damaged files anew, and nothing is lost");
+            self.repaired().await;
+        }
+    }
+
+    /// Counts a finding, raises the alarm, and returns the folder for the evidence, if there is
+    /// one.
+    async fn report(&self, flaws: &[Flaw]) -> Option<PathBuf> {
+        self.parts.file_checks.lock().findings += 1;
+        let note = self.found(flaws);
+        self.raise(format!("{note}. It writes them anew from memory"));
+        let home = self.parts.disk.home.clone();
+        let begun = blocking(move || begin_evidence(&*home, &note)).await.flatten();
+        begun.inspect_err(|error| tracing::warn!(%error, "the finding can't be stored")).ok()?
+    }
+
+    fn found(&self, flaws: &[Flaw]) -> String {
+        let flaws: Vec<String> = flaws.iter().map(Flaw::to_string).collect();
+        format!("member {} has found damaged files ({})", self.parts.settings.id, flaws.join("; "))
+    }
+
+    fn raise(&self, message: String) {
+        self.parts.admission.alarms.raise(self.parts.settings.id, alarm(AlarmKind::Damaged, message));
+    }
+
+    async fn mend(&self, has_damaged_log: bool, evidence: Option<PathBuf>) -> io::Result<()> {
+        let Parts { raft, disk, participation, .. } = &*self.parts;
+        if !participation.shares_state() {
+            return Err(io::Error::other("its state differs from the majority's, and its files are the evidence"));
+        }
+        if disk.snapshots.has_damage() {
+            raft.trigger().snapshot().await.map_err(io::Error::other)?;
+            wait_for(|| !disk.snapshots.has_damage()).await;
+        }
+        if disk.snapshots.has_damage() {
+            return Err(io::Error::other("the new snapshot isn't written"));
+        }
+        if has_damaged_log {
+            // The damaged entries can't be copied, so a snapshot must take their place.
+            self.reclaimer.trim().await?;
+            let fits = disk.free_space.holds(disk.log.disk_bytes().saturating_mul(KEPT_LOGS_FIT));
+            disk.log.rewrite(evidence.filter(|_| fits)).await?;
+        }
+        Ok(())
+    }
+
+    async fn repaired(&self) {
+        self.parts.file_checks.lock().repairs += 1;
+        self.review_evidence().await;
+        self.parts.admission.alarms.clear(AlarmKind::Damaged, self.parts.settings.id);
+    }
+
+    async fn keep_warning(&self) {
+        loop {
+            let alarms = self.parts.admission.alarms.list();
+            if alarms.iter().all(|alarm| alarm.kind != AlarmKind::Damaged) {
+                self.review_evidence().await;
+            }
+            Runtime::sleep(EVIDENCE_EVERY).await;
+        }
+    }
+
+    /// Keeps an alarm raised for as long as `.damaged` exists.
+    async fn review_evidence(&self) {
+        let (home, alarms, id) = (self.parts.disk.home.clone(), &self.parts.admission.alarms, self.parts.settings.id);
+        let place = home.paths().damaged();
+        let Ok(Ok(evidence)) = blocking(move || home.evidence()).await else { return };
+        let Some(folders) = evidence else { return alarms.clear(AlarmKind::Repaired, id) };
+        let newest = folders.iter().max().map_or_else(|| place.clone(), |folder| place.join(folder));
+        let message = format!(
+            "member {id} has repaired damaged files, and nothing is lost. {} has the last finding. Check the disk, and \
+             then delete {}",
+            newest.display(),
+            place.display()
+        );
+        alarms.raise(id, alarm(AlarmKind::Repaired, message));
+    }
+}
+
+fn begin_evidence(home: &dyn Home, note: &str) -> io::Result<Option<PathBuf>> {
+    let (folders, now) = (home.evidence()?.unwrap_or_default(), SystemTime::now());
+    let yesterday = folder_name(now - rules::PAUSE, &[]);
+    if folders.iter().filter(|folder| **folder > yesterday).count() >= FOLDERS_A_DAY_MAX {
+        return Ok(None);
+    }
+    let folder = folder_name(now, &folders);
+    home.begin_evidence(&folder, note).map(|()| Some(home.paths().damaged().join(folder)))
+}

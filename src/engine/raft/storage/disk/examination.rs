@@ -1,0 +1,195 @@
+//! Reads a member's log and snapshots, and judges them. Changes none of their bytes.
+
+use std::{io, path::Path, sync::Arc};
+
+use ringfence_core::levels::{LEVEL_NEWEST, file_format};
+use ringfence_proto::storage as pb;
+
+use super::{
+    directory, misplaced,
+    verdict::{self, Contents, Verdict},
+};
+use crate::{
+    DataPlace, NodeSettings, StartError,
+    errors::start_error,
+    storage::{
+        backends::{Flaw, LogEngine, Mark, ReadLog, disk::Candidate, layout, memory::Handle},
+        log_store::scan::{self, Scan},
+        paths::Paths,
+        progress::Progress,
+        snapshots::{
+            Snapshots,
+            files::{Files, RealFiles},
+        },
+    },
+};
+
+/// The newest format of a data directory.
+pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
+/// How often a start reads a directory whose readings differ.
+const READINGS_MAX: usize = 3;
+
+/// A directory that is whole or empty.
+pub struct Examined {
+    pub log: Log,
+    pub identity: Option<pb::Identity>,
+    pub scan: Scan,
+    pub snapshots: Snapshots,
+}
+
+/// A log that has only been read.
+pub enum Log {
+    Directory(Box<Candidate>),
+    Memory(Handle),
+}
+
+impl Log {
+    fn reader(&self) -> &dyn ReadLog {
+        match self {
+            Self::Directory(candidate) => candidate.log(),
+            Self::Memory(handle) => handle,
+        }
+    }
+
+    /// Accepts the directory, and opens its log for writing.
+    pub fn accept(self, paths: &Paths) -> Result<Arc<dyn LogEngine>, StartError> {
+        let candidate = match self {
+            Self::Directory(candidate) => candidate,
+            Self::Memory(handle) => return Ok(Arc::new(handle)),
+        };
+        let engine = candidate.accept().map_err(|error| in_log(paths, error))?;
+        RealFiles::open(&paths.snapshots()).map_err(|error| start_error(&paths.snapshots(), error))?;
+        let finished = engine.remove_tail().and_then(|()| directory::give_all_to_owner(&paths.directory));
+        finished.map_err(|error| start_error(&paths.directory, error))?;
+        Ok(Arc::new(engine))
+    }
+}
+
+/// Repeats `reading` until it finds no damage, or the same damage twice. One failed or wrong read
+/// can look like damage, above all to sled.
+pub fn until_readings_agree<T, D: PartialEq, E>(
+    mut reading: impl FnMut() -> Result<T, E>,
+    damage: impl Fn(&Result<T, E>) -> Option<D>,
+) -> Option<Result<T, E>> {
+    let mut earlier = None;
+    for _ in 0..READINGS_MAX {
+        let read = reading();
+        match damage(&read) {
+            Some(found) if earlier.as_ref() != Some(&found) => earlier = Some(found),
+            _ => return Some(read),
+        }
+    }
+    None
+}
+
+/// The error for a directory whose readings never agree.
+pub fn unsteady() -> io::Error {
+    io::Error::new(io::ErrorKind::ResourceBusy, "each reading of its files gives another result")
+}
+
+/// Examines the member's disk. `founds` says whether an empty one may found a cluster.
+///
+/// # Errors
+/// [`StartError::Damaged`] only if two readings agree on the damage.
+pub fn examine(
+    settings: &NodeSettings,
+    paths: &Paths,
+    founds: bool,
+    progress: &Progress,
+) -> Result<Examined, StartError> {
+    let damage = |read: &Result<Examined, StartError>| read.as_ref().err().and_then(StartError::flaw);
+    until_readings_agree(|| read_once(settings, paths, founds, progress), damage)
+        .unwrap_or_else(|| Err(start_error(&paths.directory, unsteady())))
+}
+
+fn read_once(
+    settings: &NodeSettings,
+    paths: &Paths,
+    founds: bool,
+    progress: &Progress,
+) -> Result<Examined, StartError> {
+    let (path, in_log) = (&paths.directory, |error| in_log(paths, error));
+    let at = |error| start_error(path, error);
+    let (log, files): (Log, Arc<dyn Files>) = match &settings.data {
+        DataPlace::Directory(_) => {
+            let files = RealFiles::at(&paths.snapshots());
+            files.list().map_err(|error| start_error(&paths.snapshots(), error))?;
+            verdict::expect_files(paths).map_err(in_log)?;
+            // Refuse before the log is created, so that the operator can move the files into place.
+            if !layout::current(paths).and_then(|log| layout::exists(&log.db())).map_err(at)? {
+                misplaced::expect_none(path, founds)?;
+            }
+            (Log::Directory(Box::new(Candidate::open(paths).map_err(in_log)?)), Arc::new(files))
+        }
+        DataPlace::Memory(disk) => {
+            disk.reload_log().map_err(at)?;
+            (Log::Memory(disk.open()), Arc::new(disk.open()))
+        }
+    };
+    let identity = scan::mark::<pb::Identity>(log.reader(), Mark::Identity).map_err(in_log)?;
+    identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, path))?;
+    let scan = Scan::of(log.reader()).map_err(in_log)?;
+    let (snapshots, mut skipped) = Snapshots::open_with(files, settings.cluster, progress).map_err(at)?;
+    let flaw = |(name, error): &(String, io::Error)| Flaw::new(&paths.snapshots().join(name), &error.to_string());
+    let unreadable: Vec<Flaw> = skipped.iter().map(flaw).collect();
+    let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
+    let contents = Contents { identity: identity.as_ref(), log: &scan, covered, unreadable: unreadable.first() };
+    match contents.verdict(path) {
+        Verdict::Refused(flaw) => {
+            // A snapshot that the disk has failed to read may be whole.
+            skipped.retain(|(_, error)| Flaw::of(error, path).is_none());
+            let failed = skipped.pop().map(|(name, error)| start_error(&paths.snapshots().join(name), error));
+            return Err(failed.unwrap_or_else(|| flaw.into()));
+        }
+        Verdict::Empty if matches!(log, Log::Directory(_)) => misplaced::expect_none(path, founds)?,
+        Verdict::Empty | Verdict::Whole => {}
+    }
+    for flaw in unreadable {
+        tracing::warn!(%flaw, "a snapshot can't be used; the one before it and the log after that are used");
+    }
+    Ok(Examined { log, identity, scan, snapshots })
+}
+
+fn in_log(paths: &Paths, error: io::Error) -> StartError {
+    match Flaw::of(&error, &paths.log().db()) {
+        Some(flaw) => flaw.into(),
+        // sled locks the database too. That lock still detects a running server if the file named
+        // `lock` was deleted.
+        None if error.kind() == io::ErrorKind::WouldBlock => StartError::InUse { path: paths.directory.clone() },
+        None => start_error(&paths.directory, error),
+    }
+}
+
+/// Checks that the stored identity belongs to this node, and that this release can read the data's
+/// format.
+pub(crate) fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
+    let path = path.to_owned();
+    if found.format > FORMAT {
+        return Err(StartError::NewerFormat { path, found: found.format, newest: FORMAT });
+    }
+    if found.cluster != settings.cluster {
+        return Err(StartError::OtherCluster { path, found: found.cluster, expected: settings.cluster });
+    }
+    if found.node != settings.id {
+        return Err(StartError::OtherNode { path, found: found.node, expected: settings.id });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damage_is_what_two_readings_agree_on() {
+        let judge = |readings: &[Result<(), u8>]| {
+            let mut readings = readings.iter().copied();
+            until_readings_agree(|| readings.next().unwrap(), |read| read.err())
+        };
+        assert_eq!(judge(&[Ok(())]), Some(Ok(())));
+        assert_eq!(judge(&[Err(1), Ok(())]), Some(Ok(())));
+        assert_eq!(judge(&[Err(1), Err(1)]), Some(Err(1)));
+        assert_eq!(judge(&[Err(1), Err(2), Err(2)]), Some(Err(2)));
+        assert_eq!(judge(&[Err(1), Err(2), Err(3)]), None);
+    }
+}

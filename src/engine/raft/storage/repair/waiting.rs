@@ -1,0 +1,181 @@
+//! A repair that waits for the leader's barrier, and then moves the damaged files.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+
+use parking_lot::Mutex;
+use ringfence_proto::storage::{self as pb, repair::Step};
+use tokio::time::Instant;
+
+use super::{
+    home::{Home, folder_name},
+    member_file::{self, MemberFile},
+    rules::{self, AtStart, Refusal},
+    standby::Standby,
+};
+use crate::{
+    StartError, codec,
+    storage::{
+        backends::{Flaw, Mark},
+        log_store::record,
+        snapshots,
+    },
+    types::{LogId, SnapshotMeta},
+};
+
+/// How long a damaged member waits without a call from a leader. The other members may be starting
+/// too, as after a power cut.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The room that a new log needs at first.
+pub const LOG_BYTES: u64 = 8 << 20;
+
+pub struct Repair {
+    pub flaw: Flaw,
+    pub standby: Arc<Standby>,
+    home: Arc<dyn Home>,
+    file: pb::MemberFile,
+    /// The last entry that the damaged files show as committed.
+    committed: Option<LogId>,
+    is_waiting: AtomicBool,
+    /// Held while the files move.
+    moving: Mutex<()>,
+    /// When the member gives up, and why. The time is unset until the member serves its peers.
+    deadline: Mutex<(Option<Instant>, Refusal)>,
+}
+
+impl Repair {
+    /// Begins the repair of a directory with this member file and this damage. Changes nothing.
+    ///
+    /// # Errors
+    /// The outer error is the disk's.
+    pub fn begin(home: Arc<dyn Home>, file: pb::MemberFile, flaw: Flaw) -> io::Result<Result<Self, Refusal>> {
+        let evidence = home.evidence()?.unwrap_or_default();
+        if let Err(refusal) = (AtStart { file: &file, evidence: &evidence, wall_ms: wall_ms() }).allows_waiting() {
+            return Ok(Err(refusal));
+        }
+        if !home.is_movable()? {
+            return Ok(Err(Refusal::NotMovable));
+        }
+        let (names, marks) = home.remains(&[Mark::Committed, Mark::Purged])?;
+        let marked = marks.iter().filter_map(|(mark, value)| record::open_mark(*mark, value).ok());
+        let covered = names.iter().filter_map(|name| snapshots::last_entry(name));
+        Ok(Ok(Self {
+            flaw,
+            standby: Arc::default(),
+            home,
+            file,
+            committed: marked.map(|id| codec::log_id_from(&id)).chain(covered).max(),
+            is_waiting: AtomicBool::new(true),
+            moving: Mutex::default(),
+            deadline: Mutex::new((None, Refusal::NoBarrier)),
+        }))
+    }
+
+    /// Whether the damaged files are still in their place.
+    pub fn is_waiting(&self) -> bool {
+        self.is_waiting.load(Ordering::Acquire)
+    }
+
+    /// Notes a call from a leader, whose snapshot may take long to write.
+    pub fn heard_leader(&self) {
+        if let (deadline, Refusal::NoBarrier) = &mut *self.deadline.lock() {
+            *deadline = Some(Instant::now() + PATIENCE);
+        }
+    }
+
+    /// Returns the error with which the member exits, once it has waited in vain.
+    pub fn has_failed(&self) -> Option<StartError> {
+        let _not_moving = self.moving.try_lock()?;
+        let (deadline, refusal) = &mut *self.deadline.lock();
+        let is_late = Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
+        (is_late && self.is_waiting()).then(|| refused(&self.flaw, refusal))
+    }
+
+    /// Replaces the damaged files with an empty log that has this identity, if the rules allow
+    /// that. `sent` describes the snapshot of the leader's readmission. This call blocks.
+    ///
+    /// # Errors
+    /// The outer error is the disk's, and the member must stop. The next start goes on.
+    pub fn replace_files(
+        &self,
+        sent: &SnapshotMeta,
+        has_room: bool,
+        member_file: &MemberFile,
+        identity: &pb::Identity,
+    ) -> io::Result<Result<(), Refusal>> {
+        let _moving = self.moving.lock();
+        if !self.is_waiting() {
+            return Ok(Ok(()));
+        }
+        let earlier = Some(self.deadline.lock().1.clone()).filter(|refusal| *refusal == Refusal::LeaderLacksCommit);
+        let allowed = earlier.map_or_else(|| rules::allows_replacing(&self.file, self.committed, sent), Err);
+        if let Err(refusal) = allowed.and(has_room.then_some(()).ok_or(Refusal::NoRoom)) {
+            return self.refuse(&refusal, member_file).map(|()| Err(refusal));
+        }
+        self.move_files(member_file, identity).map(Ok)
+    }
+
+    fn refuse(&self, refusal: &Refusal, member_file: &MemberFile) -> io::Result<()> {
+        let deadline = match refusal {
+            // The true leader may still call.
+            Refusal::FormerMembers => self.deadline.lock().0,
+            _ => Some(Instant::now()),
+        };
+        *self.deadline.lock() = (deadline, refusal.clone());
+        // The leader's log grows, and would soon hide the rollback.
+        if *refusal == Refusal::LeaderLacksCommit {
+            member_file.note_repair(pb::Repair { step: Step::Refused.into(), ..pb::Repair::default() })?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn move_files(&self, member_file: &MemberFile, identity: &pb::Identity) -> io::Result<()> {
+        let folder = folder_name(SystemTime::now(), &self.home.evidence()?.unwrap_or_default());
+        self.home.begin_evidence(&folder, &self.flaw.to_string())?;
+        let repair = pb::Repair { step: Step::Moving.into(), folder, wall_ms: wall_ms() };
+        #[cfg(madsim)]
+        ringfence_probes::plant!(FilesMoveBeforeNote => self.home.move_aside(&repair.folder)?);
+        member_file.note_repair(repair.clone())?;
+        finish_moving(&*self.home, member_file, repair)?;
+        let (log, files) = self.home.create()?;
+        log.write(&[record::mark(Mark::Identity, identity)])?;
+        log.sync()?;
+        self.standby.switch_to((log, files));
+        self.is_waiting.store(false, Ordering::Release);
+        Ok(())
+    }
+}
+
+/// Goes on with a repair that a crash has interrupted. Returns whether the directory's log belongs
+/// to an unfinished repair.
+pub fn resume(home: &dyn Home, member_file: &MemberFile, file: &pb::MemberFile) -> io::Result<bool> {
+    if let Some(repair) = file.repair.clone().filter(|repair| repair.step() == Step::Moving) {
+        finish_moving(home, member_file, repair)?;
+    }
+    Ok(matches!(member_file::step(file), Step::Moving | Step::Moved))
+}
+
+fn finish_moving(home: &dyn Home, member_file: &MemberFile, repair: pb::Repair) -> io::Result<()> {
+    home.move_aside(&repair.folder)?;
+    let place = home.paths().damaged().join(&repair.folder);
+    member_file.note_repair(pb::Repair { step: Step::Moved.into(), ..repair })?;
+    tracing::warn!(place = %place.display(), "the other members have everything, so the damaged files have moved aside");
+    Ok(())
+}
+
+/// Returns the error for damage that the member doesn't repair.
+pub fn refused(flaw: &Flaw, refusal: &Refusal) -> StartError {
+    let what = format!("{}. This member doesn't repair itself, because {refusal}", flaw.what);
+    StartError::Damaged { place: flaw.file.display().to_string(), what }
+}
+
+/// The time in milliseconds since 1970.
+pub fn wall_ms() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
