@@ -86,6 +86,26 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} saw a member lose entries that it had acknowledged"}
 
+      # A repair usually ends within seconds.
+      - alert: RingfenceFilesDamaged
+        expr: ringfence_alarm{kind="damaged"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has damaged files, and hasn't repaired them"}
+
+      - alert: RingfenceFilesRepaired
+        expr: ringfence_alarm{kind="repaired"} == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has repaired damaged files: check its disk"}
+
+      # The check of a large log may outlast a short interval.
+      - alert: RingfenceFilesUnchecked
+        expr: |
+          time() - ringfence_files_checked_timestamp_seconds
+            > 2 * (ringfence_scrub_interval_seconds > 0) + 3600
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} last checked its files {{ $value | humanizeDuration }} ago"}
+
       - alert: RingfenceOtherInstance
         expr: ringfence_alarm{kind="other_instance"} == 1
         labels: {severity: warning}

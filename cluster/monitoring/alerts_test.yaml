@@ -19,6 +19,37 @@ tests:
       - {eval_time: 10m, alertname: RingfenceCertificateExpires}
       - {eval_time: 10m, alertname: RingfenceCertificateExpired}
 
+  - name: a repairs its files at once, b can't, c's checks don't finish, and d has none
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_alarm{job="ringfence", instance="a", kind="damaged"}', values: "1 0x10"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="a", kind="repaired"}', values: "0 1x10"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="damaged"}', values: "1x10"}
+      - {series: 'ringfence_files_checked_timestamp_seconds{job="ringfence", instance="a"}', values: "0+60x240"}
+      - {series: 'ringfence_files_checked_timestamp_seconds{job="ringfence", instance="c"}', values: "0x240"}
+      - {series: 'ringfence_files_checked_timestamp_seconds{job="ringfence", instance="d"}', values: "0x240"}
+      - {series: 'ringfence_scrub_interval_seconds{job="ringfence", instance="a"}', values: "3600x240"}
+      - {series: 'ringfence_scrub_interval_seconds{job="ringfence", instance="c"}', values: "3600x240"}
+      - {series: 'ringfence_scrub_interval_seconds{job="ringfence", instance="d"}', values: "0x240"}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: RingfenceFilesDamaged}
+      - eval_time: 5m
+        alertname: RingfenceFilesDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence, instance: b, kind: damaged}
+            exp_annotations: {summary: "b has damaged files, and hasn't repaired them"}
+      - eval_time: 5m
+        alertname: RingfenceFilesRepaired
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: a, kind: repaired}
+            exp_annotations: {summary: "a has repaired damaged files: check its disk"}
+      - {eval_time: 2h, alertname: RingfenceFilesUnchecked}
+      - eval_time: 4h
+        alertname: RingfenceFilesUnchecked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: c}
+            exp_annotations: {summary: "c last checked its files 4h 0m 0s ago"}
+
   - name: all members die at once, after two minutes
     interval: 15s
     input_series:
