@@ -3,6 +3,7 @@
 pub mod abuse;
 mod bursts;
 mod cut_off;
+mod damaged_disks;
 #[cfg(target_os = "linux")]
 mod failing_disk;
 mod far_clients;

@@ -74,12 +74,18 @@ async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and
     let mut bytes = fs::read(&database).unwrap();
     bytes.chunks_exact_mut(2 << 20).for_each(|segment| segment[1 << 20..][..4096].fill(0xff));
     fs::write(&database, bytes).unwrap();
-    let [directory, own, new] =
+    let [directory, own, config] =
         [directory, cluster.node(1).config(), new.node(1).config()].map(|p| p.to_str().unwrap());
-    for arguments in [&["check", directory][..], &["restore", directory, "--config", new], &["--config", own]] {
+    for arguments in [&["check", directory][..], &["--config", own]] {
         let (code, said) = binaries::run_server(arguments).await;
         assert!(code == Some(3) && said.contains(database.to_str().unwrap()), "{arguments:?}: {said}");
     }
+    let (code, said) = binaries::run_server(&["restore", directory, "--config", config]).await;
+    assert!(code == Some(0) && said.contains("may lack acknowledged writes"), "{said}");
+    // The damage may have spared a copy of each entry.
+    new.revive(1).await;
+    let has_last_write = new.raw(1).get("k7").await.unwrap().is_some();
+    assert!(has_last_write || said.contains("writes are missing from the restored state"), "{said}");
 }
 
 #[tokio::test]
