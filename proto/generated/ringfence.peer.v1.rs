@@ -560,6 +560,9 @@ pub struct QuorumAtRisk {
 pub struct StatusRequest {
     #[prost(message, optional, tag = "1")]
     pub sender: ::core::option::Option<Sender>,
+    /// The sender leads, has committed a barrier without the receiver, and prepares its snapshot.
+    #[prost(bool, tag = "2")]
+    pub has_barrier: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

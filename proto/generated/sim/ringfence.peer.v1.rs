@@ -517,6 +517,9 @@ pub struct QuorumAtRisk {
 pub struct StatusRequest {
     #[prost(message, optional, tag = "1")]
     pub sender: ::core::option::Option<Sender>,
+    /// The sender leads, has committed a barrier without the receiver, and prepares its snapshot.
+    #[prost(bool, tag = "2")]
+    pub has_barrier: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {

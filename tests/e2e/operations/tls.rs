@@ -190,7 +190,10 @@ async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Resul
         Some(group) => tls::channel(address, group),
         None => Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy(),
     };
-    let request = StatusRequest { sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, ..Sender::default() }) };
+    let request = StatusRequest {
+        sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, ..Sender::default() }),
+        has_barrier: false,
+    };
     within("an answer of the peer port", PeerClient::new(channel).status(request)).await.map(drop)
 }
 

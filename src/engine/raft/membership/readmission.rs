@@ -21,7 +21,7 @@
 //! The proof holds for any barrier that this leader proposed after the member last started. So when
 //! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use openraft::ServerState;
@@ -58,6 +58,8 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for a snapshot before requesting one again. A snapshot that was already in
 /// progress may not cover the barrier.
 const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How often the leader tells a member that its snapshot is still being written.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to readmit a member, unless the member restarts in
 /// between. It is long because each attempt may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -167,7 +169,12 @@ impl Readmission {
             Some(kept) => kept,
             None => {
                 let barrier = *attempts.barrier.insert(self.barrier(vote).await?);
-                (barrier, self.snapshot_with(barrier).await?)
+                let snapshot = tokio::select! {
+                    biased;
+                    snapshot = self.snapshot_with(barrier) => snapshot?,
+                    never = self.keep_announcing_barrier(id, addresses) => match never {},
+                };
+                (barrier, snapshot)
             }
         };
         // Don't send a snapshot with a later leader's entries under this leader's vote.
@@ -223,6 +230,14 @@ impl Readmission {
         let barrier = written.map_err(|error| error.to_string())?.log_id;
         let of_vote = barrier.leader_id == vote.leader_id;
         of_vote.then_some(barrier).ok_or_else(|| "this member now leads in another term".to_owned())
+    }
+
+    /// A member on damaged files exits unless it hears of its barrier.
+    async fn keep_announcing_barrier(&self, id: u64, addresses: &Addresses) -> Infallible {
+        loop {
+            Runtime::sleep(ANNOUNCE_EVERY).await;
+            self.parts.call(id, &addresses.peer).announce_barrier().await;
+        }
     }
 
     /// Returns the newest snapshot, if it includes the entry `barrier`.

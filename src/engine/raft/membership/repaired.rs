@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use openraft_rt::AsyncRuntime;
 use ringfence_consensus::AlarmKind;
-use ringfence_proto::peer as pb;
 use ringfence_replica::blocking;
 use tonic::Status;
 
@@ -43,13 +42,6 @@ impl Parts {
                 return self.failure.end(Ending { message: error.to_string(), stop: Stop::Refused });
             }
             Runtime::sleep(POLL_EVERY).await;
-        }
-    }
-
-    /// Notes a message that only a leader sends.
-    pub fn note_leaders_call(&self, sender: Option<&pb::Sender>) {
-        if let Some(repair) = self.disk.waiting_repair().filter(|_| sender.is_some_and(|sender| sender.readmits)) {
-            repair.heard_leader();
         }
     }
 

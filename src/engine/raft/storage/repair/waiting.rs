@@ -29,7 +29,7 @@ use crate::{
     types::{LogId, SnapshotMeta},
 };
 
-/// How long a damaged member waits without a call from a leader. The other members may be starting
+/// How long a damaged member waits without news of a barrier. The other members may be starting
 /// too, as after a power cut.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The room that a new log needs at first.
@@ -82,8 +82,8 @@ impl Repair {
         self.is_waiting.load(Ordering::Acquire)
     }
 
-    /// Notes a call from a leader, whose snapshot may take long to write.
-    pub fn heard_leader(&self) {
+    /// Goes on waiting for a leader's snapshot, which may take long to write.
+    pub fn heard_of_barrier(&self) {
         if let (deadline, Refusal::NoBarrier) = &mut *self.deadline.lock() {
             *deadline = Some(Instant::now() + PATIENCE);
         }
