@@ -53,6 +53,9 @@ pub struct AppendRequest {
     /// This leader appends a ticket's requests only in the ticket's term, and at most once.
     #[prost(bool, tag = "9")]
     pub checks_tickets: bool,
+    /// This leader has the call ProposeChecked.
+    #[prost(bool, tag = "10")]
+    pub has_checked_call: bool,
 }
 /// The place of all requests of one ProposeRequest.
 #[allow(clippy::all)]
@@ -137,7 +140,7 @@ pub struct LinkAsk {
     /// Numbers the calls on one link.
     #[prost(uint64, tag = "1")]
     pub call: u64,
-    #[prost(oneof = "link_ask::Ask", tags = "2, 3, 4")]
+    #[prost(oneof = "link_ask::Ask", tags = "2, 3, 4, 5")]
     pub ask: ::core::option::Option<link_ask::Ask>,
 }
 /// Nested message and enum types in `LinkAsk`.
@@ -151,6 +154,8 @@ pub mod link_ask {
         Propose(super::ProposeRequest),
         #[prost(message, tag = "4")]
         ReadIndex(super::ReadIndexRequest),
+        #[prost(message, tag = "5")]
+        ProposeChecked(super::ProposeRequest),
     }
 }
 #[allow(clippy::all)]
@@ -1196,6 +1201,32 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "Propose"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same, for a sender that relies on the check of its ticket. Members before version 0.8 don't
+        /// have this call, so a leader that has gone back to one without the check refuses it.
+        pub async fn propose_checked(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProposeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.peer.v1.Peer/ProposeChecked",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "ProposeChecked"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the index for a linearizable read on another member.
         pub async fn read_index(
             &mut self,
@@ -1463,6 +1494,12 @@ pub mod peer_server {
         >;
         /// Forwards writes from another member to the leader.
         async fn propose(
+            &self,
+            request: tonic::Request<super::ProposeRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
+        /// The same, for a sender that relies on the check of its ticket. Members before version 0.8 don't
+        /// have this call, so a leader that has gone back to one without the check refuses it.
+        async fn propose_checked(
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
@@ -1847,6 +1884,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProposeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.peer.v1.Peer/ProposeChecked" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProposeCheckedSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
+                    for ProposeCheckedSvc<T> {
+                        type Response = super::ProposeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::propose_checked(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProposeCheckedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

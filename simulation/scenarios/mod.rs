@@ -211,6 +211,12 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::late_batch(world)),
     },
     Scenario {
+        name: "late-batch-after-rollback",
+        about: "the same happens to a leader that goes back to such a version meanwhile",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::late_batch_after_rollback(world)),
+    },
+    Scenario {
         name: "repeated-batch",
         about: "a proxy delivers a forwarded write twice, and it takes effect once",
         plan: || default_timeouts(3),

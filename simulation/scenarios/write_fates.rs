@@ -37,9 +37,19 @@ struct Roles {
 
 /// The batch is held up on its way, while its leader loses the lead and wins it again.
 pub(super) async fn late_batch(world: World) -> Result<(), String> {
+    hold_up_batch(world, |_, _| ()).await
+}
+
+/// Meanwhile that leader also goes back to a version that checks no tickets.
+pub(super) async fn late_batch_after_rollback(world: World) -> Result<(), String> {
+    hold_up_batch(world, World::go_back).await
+}
+
+async fn hold_up_batch(world: World, change_leader: fn(&World, u64)) -> Result<(), String> {
     let Roles { leader, sender, other } = roles(&world).await?;
     world.slow_link(Machine::Server(sender), Machine::Server(leader), LATE);
     let write = forward(&world, sender).await;
+    change_leader(&world, leader);
     world.heal_network();
     world.on_client(ABOVE, transfer(vec![leader], Some(other))).await?;
     world.on_client(ABOVE, serves(sender, DEADLINE)).await?;

@@ -65,7 +65,8 @@ impl hooks::World for WorldHooks {
     }
 
     fn runs_earlier_version(&self, server: u64) -> bool {
-        self.world().and_then(|world| world.level(server)).is_some_and(|level| level < LEVEL_NEWEST)
+        let Some(world) = self.world() else { return false };
+        world.inner().servers.get(&server).is_some_and(|server| server.has_gone_back || server.level < LEVEL_NEWEST)
     }
 
     fn transit(&self, from: NodeId, to: NodeId) -> Transit {

@@ -57,6 +57,13 @@ impl World {
         there.any(|(_, server)| server.level < newest)
     }
 
+    /// Makes a server treat tickets as version 0.6 does, which has the same feature level.
+    pub fn go_back(&self, id: u64) {
+        if let Some(server) = self.inner().servers.get_mut(&id) {
+            server.has_gone_back = true;
+        }
+    }
+
     /// Makes a server support this feature level from its next start on.
     pub fn upgrade(&self, id: u64, level: u32) {
         self.server(id, |server| server.level = server.level.max(level));

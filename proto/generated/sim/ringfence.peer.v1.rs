@@ -51,6 +51,9 @@ pub struct AppendRequest {
     /// This leader appends a ticket's requests only in the ticket's term, and at most once.
     #[prost(bool, tag = "9")]
     pub checks_tickets: bool,
+    /// This leader has the call ProposeChecked.
+    #[prost(bool, tag = "10")]
+    pub has_checked_call: bool,
 }
 /// The place of all requests of one ProposeRequest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -128,7 +131,7 @@ pub struct LinkAsk {
     /// Numbers the calls on one link.
     #[prost(uint64, tag = "1")]
     pub call: u64,
-    #[prost(oneof = "link_ask::Ask", tags = "2, 3, 4")]
+    #[prost(oneof = "link_ask::Ask", tags = "2, 3, 4, 5")]
     pub ask: ::core::option::Option<link_ask::Ask>,
 }
 /// Nested message and enum types in `LinkAsk`.
@@ -141,6 +144,8 @@ pub mod link_ask {
         Propose(super::ProposeRequest),
         #[prost(message, tag = "4")]
         ReadIndex(super::ReadIndexRequest),
+        #[prost(message, tag = "5")]
+        ProposeChecked(super::ProposeRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1069,6 +1074,25 @@ pub mod peer_client {
             );
             self.inner.unary(request.into_request(), path, codec).await
         }
+        pub async fn propose_checked(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProposeRequest>,
+        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.peer.v1.Peer/ProposeChecked",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
@@ -1281,6 +1305,10 @@ pub mod peer_server {
             request: tonic::Request<super::TransferLeaderRequest>,
         ) -> Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status>;
         async fn propose(
+            &self,
+            request: tonic::Request<super::ProposeRequest>,
+        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
+        async fn propose_checked(
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
@@ -1516,6 +1544,26 @@ pub mod peer_server {
                             });
                         let response: tonic::Response<_> = (*inner)
                             .propose(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.peer.v1.Peer/ProposeChecked" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::ProposeRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .propose_checked(request)
                             .await?;
                         Ok(
                             response

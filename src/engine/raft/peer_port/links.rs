@@ -54,6 +54,9 @@ async fn answer(service: Arc<PeerService>, ask: pb::LinkAsk) -> pb::LinkReply {
     let reply = match ask.ask {
         Some(Ask::Append(request)) => reply(service.append(Request::new(request)).await, Reply::Append),
         Some(Ask::Propose(request)) => reply(service.propose(Request::new(request)).await, Reply::Propose),
+        Some(Ask::ProposeChecked(request)) => {
+            reply(service.propose_checked(Request::new(request)).await, Reply::Propose)
+        }
         Some(Ask::ReadIndex(request)) => reply(service.read_index(Request::new(request)).await, Reply::ReadIndex),
         None => Reply::End(end(&Status::unimplemented("the call comes from a newer version"))),
     };

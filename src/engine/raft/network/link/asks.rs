@@ -127,10 +127,10 @@ pub struct CallClient {
 
 /// Defines a method that calls the peer service over the link, and falls back to gRPC.
 macro_rules! on_links {
-    ($method:ident, $kind:ident, $request:ty, $answer:ty) => {
+    ($method:ident, $kind:ident, $reply:ident, $request:ty, $answer:ty) => {
         pub async fn $method(&mut self, request: Request<$request>) -> Result<Response<$answer>, Status> {
             match self.call_link.ask(Ask::$kind(request.into_inner())).await {
-                Ok(Ok(Reply::$kind(answer))) => Ok(Response::new(answer)),
+                Ok(Ok(Reply::$reply(answer))) => Ok(Response::new(answer)),
                 Ok(Ok(_)) => Err(Status::internal("the answer belongs to another kind of call")),
                 Ok(Err(status)) => Err(status),
                 Err(Ask::$kind(request)) => self.client.$method(Request::new(request)).await,
@@ -141,9 +141,10 @@ macro_rules! on_links {
 }
 
 impl CallClient {
-    on_links!(append, Append, pb::AppendRequest, pb::AppendResponse);
-    on_links!(propose, Propose, pb::ProposeRequest, pb::ProposeResponse);
-    on_links!(read_index, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse);
+    on_links!(append, Append, Append, pb::AppendRequest, pb::AppendResponse);
+    on_links!(propose, Propose, Propose, pb::ProposeRequest, pb::ProposeResponse);
+    on_links!(propose_checked, ProposeChecked, Propose, pb::ProposeRequest, pb::ProposeResponse);
+    on_links!(read_index, ReadIndex, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse);
 }
 
 /// Tries to connect ahead of the next call.
