@@ -10,8 +10,9 @@ use crate::{
 /// The advice that is included in errors about a damaged disk. It explains what may be lost, and
 /// what the operator should do next.
 pub const REMEDY: &str = "This member may have lost writes that it acknowledged, so it doesn't start. Move its data \
-    directory away, and start it with an empty one: the others send it everything, and nothing is lost if a majority kept \
-    its disks. Otherwise run `ringfenced restore` with a backup, or with the data directory of a member that survived";
+    directory away, and keep it. If the other members are a majority with sound disks, start this one with an empty \
+    directory: they send it everything, and nothing is lost. Otherwise don't, but run `ringfenced restore` with a backup, \
+    or with the data directory of this member or another";
 
 /// The reason why a node can't start. The error's message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
