@@ -80,7 +80,7 @@ pub fn find(statuses: &[MemberStatus], wall_ms: u64) -> Vec<Found> {
             _ if status.removed || has_alarm(status, "quarantined") => {}
             MemberStatus { reachable: false, error, .. } => own.push(Problem::Down(error.clone())),
             MemberStatus { waits_for, .. } if waits_for.is_empty() => own.extend(of_running(status, wall_ms)),
-            _ if needs_rescue => own.push(Problem::DiskEmpty),
+            _ if needs_rescue && !has_alarm(status, "damaged") => own.push(Problem::DiskEmpty),
             _ => own.push(Problem::Recovering(status.waits_for.clone())),
         }
         found.extend(own.into_iter().map(|problem| (Some(id_of(status)), problem)));
