@@ -65,6 +65,8 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
     let (code, said) = restore(&early, data, &[]).await;
     assert!(code == Some(3) && said.contains("log.synced: it is missing"), "{said}");
     assert!(!early.node(1).data().exists());
+    let new = restored(data, &["--skip-missing"]).await;
+    assert_eq!(new.raw(1).get("k").await.unwrap().as_deref(), Some("acknowledged"));
 }
 
 #[tokio::test]

@@ -101,7 +101,7 @@ pub fn restore() -> Command {
             Arg::new("skip-missing")
                 .long("skip-missing")
                 .action(clap::ArgAction::SetTrue)
-                .help("If a damaged log lacks entries, also apply the intact ones after the gap"),
+                .help("Also apply a damaged log's intact entries after a gap, and do without log.synced"),
         )
         .arg(json());
     with_keys(command)

@@ -20,8 +20,9 @@ pub enum RestoreError {
     #[error(transparent)]
     Unreadable(#[from] CheckError),
     #[error(
-        "{file}: {what}; nothing is restored. Take another member's directory, or a backup. As a last resort, name a file \
-         in this directory's snapshots/, which lacks all later writes", file = .file.display()
+        "{file}: {what}; nothing is restored. Take another member's directory, or a backup. As a last resort, add \
+         --skip-missing, which takes the readable part of the log, or name a file in this directory's snapshots/, which lacks \
+         all later writes", file = .file.display()
     )]
     Incomplete { file: PathBuf, what: String },
     #[error(

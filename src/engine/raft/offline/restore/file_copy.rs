@@ -33,6 +33,8 @@ pub struct FileCopy {
     pub identity: pb::Identity,
     /// Whether the database and its sync marker date from different moments.
     pub is_torn: bool,
+    /// Whether the marker is intact and this log's, so that a lost end of the log shows.
+    pub has_marker: bool,
     /// Whether the marker names a batch of which the database has no trace.
     lacks_end: bool,
     log: Salvaged,
@@ -63,7 +65,7 @@ pub struct Missing {
 }
 
 impl FileCopy {
-    /// Returns `None` if the log doesn't say whose it is, or the marker is missing or another log's.
+    /// Returns `None` if the log doesn't say whose it is.
     pub fn open(source: &Path) -> Option<Self> {
         let paths = Paths::new(source);
         let log = Salvaged::read(&paths).ok()?;
@@ -71,10 +73,18 @@ impl FileCopy {
         if identity.format > disk::FORMAT || paths.restoring().try_exists().ok()? {
             return None;
         }
-        let (found, marked) = log.batches()?;
+        let batches = log.batches();
+        let (found, marked) = batches.unwrap_or_default();
         // A killed member may have begun one more batch.
         let is_torn = !(marked..=marked + 1).contains(&found);
-        Some(Self { identity, is_torn, lacks_end: found < marked, log, snapshots: paths.snapshots() })
+        Some(Self {
+            identity,
+            is_torn,
+            has_marker: batches.is_some(),
+            lacks_end: found < marked,
+            log,
+            snapshots: paths.snapshots(),
+        })
     }
 
     /// Applies the entries up to the first missing one, or with `skips_missing` all intact ones.

@@ -41,9 +41,10 @@ pub fn read_directory(source: &Path, scratch: &Path, skips_missing: bool) -> Res
 /// Reads `source` without sled, if [`FileCopy::is_torn`] equals `is_torn`.
 fn salvage(source: &Path, is_torn: bool, skips_missing: bool) -> Result<Option<(Found, Missing)>, RestoreError> {
     let _lock = check::lock(source)?;
-    let Some(copy) = FileCopy::open(source).filter(|copy| copy.is_torn == is_torn) else { return Ok(None) };
+    let fits = |copy: &FileCopy| copy.is_torn == is_torn && (copy.has_marker || skips_missing);
+    let Some(copy) = FileCopy::open(source).filter(fits) else { return Ok(None) };
     let Some(Replayed { state, wall_ms, snapshot, missing }) = copy.replay(skips_missing) else { return Ok(None) };
-    let mut found = fs::metadata(snapshot.unwrap_or_else(|| Paths::new(source).marker()))
+    let mut found = fs::metadata(snapshot.unwrap_or_else(|| Paths::new(source).log().db()))
         .and_then(|file| found(copy.identity.cluster, copy.identity.node, &file, state))
         .map_err(|error| unreadable(source.to_owned(), error))?;
     found.header.taken_wall_ms = wall_ms.unwrap_or(found.header.taken_wall_ms);
