@@ -41,29 +41,43 @@ use crate::output::{exit, failure::Failure};
 
 fn main() -> ExitCode {
     let code = parse_and_run();
+    child::guard::dismiss();
     output::stderr::flush();
-    code
+    signals::pass_on_interrupt(code);
+    ExitCode::from(code)
 }
 
-fn parse_and_run() -> ExitCode {
-    if let Some(failure) = child::become_command::asked(std::env::args_os().skip(1)) {
-        Output::new(false).failure(&failure);
-        return ExitCode::from(failure.code);
+fn parse_and_run() -> u8 {
+    if let Some(done) = run_internal_command() {
+        return done.unwrap_or_else(|failure| {
+            Output::new(false).failure(&failure);
+            failure.code
+        });
     }
     signals::unblock();
     let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
-        Err(error) => return ExitCode::from(usage(&error)),
+        Err(error) => return usage(&error),
     };
     let output = Output::new(cli.global.json);
     match run(cli) {
-        Ok(code) => ExitCode::from(code),
+        Ok(code) => code,
         Err(failure) => {
             if !failure.is_closed_output() {
                 output.failure(&failure);
             }
-            ExitCode::from(failure.code)
+            failure.code
         }
+    }
+}
+
+/// Runs the hidden subcommand with which `ringfence` has started this copy of itself, if any.
+fn run_internal_command() -> Option<Done> {
+    let mut arguments = std::env::args_os().skip(1);
+    match arguments.next()?.to_str()? {
+        child::become_command::VERB => Some(Err(child::become_command::run(arguments))),
+        child::guard::VERB => Some(child::guard::run(arguments).map(|()| exit::DONE)),
+        _ => None,
     }
 }
 

@@ -1,10 +1,13 @@
 //! Catches the Unix signals that interrupt a wait, or that are forwarded to the child command.
 
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, kill, raise};
+use nix::unistd::{Pid, getppid};
+use ringfence_machine::signals::{Action, is_ignored, record_sender};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, timeout_at};
@@ -22,6 +25,13 @@ const CAUGHT: [Signal; 8] = [
     Signal::SIGUSR1,
     Signal::SIGUSR2,
 ];
+
+/// The process id of the last INT's sender, or one of the two values below.
+static INTERRUPTER: AtomicI32 = AtomicI32::new(NOBODY);
+const NOBODY: i32 = -1;
+const TERMINAL: i32 = 0;
+/// Whether the last command ended before any signal asked for that. It can't have handled an INT.
+static COMMAND_WAS_UNDISTURBED: AtomicBool = AtomicBool::new(false);
 
 /// Unblocks all signals. The parent may have left some blocked, and those signals could then never
 /// stop this program.
@@ -51,13 +61,14 @@ impl Signals {
     pub fn new() -> Result<Self, Failure> {
         let mut streams = Vec::with_capacity(CAUGHT.len());
         for signal in CAUGHT {
-            if signal == Signal::SIGHUP && ringfence_machine::signals::is_ignored(signal as i32) {
+            if signal == Signal::SIGHUP && is_ignored(signal as i32) {
                 continue;
             }
             let stream =
                 unix::signal(SignalKind::from_raw(signal as i32)).map_err(|error| Failure::io("signals", &error))?;
             streams.push((signal, stream));
         }
+        record_sender(Signal::SIGINT as i32, &INTERRUPTER).map_err(|error| Failure::io("signals", &error))?;
         Ok(Self { streams, asked_to_end: false, hung_up: false, end_delay: None, delayed: None })
     }
 
@@ -98,6 +109,18 @@ impl Signals {
         self.asked_to_end |= asks_to_end(signal) && signal != Signal::SIGHUP;
         self.hung_up |= signal == Signal::SIGHUP;
         signal
+    }
+
+    /// Passes a Ctrl-C that has reached only the command on to this program and its process group.
+    pub fn share_interrupt(&mut self) {
+        send_to_neighbours(Signal::SIGINT);
+        INTERRUPTER.store(TERMINAL, Ordering::Relaxed);
+        self.asked_to_end = true;
+    }
+
+    /// Notes that a command has ended, so that no later signal reaches it.
+    pub fn note_command_end(&self) {
+        COMMAND_WAS_UNDISTURBED.store(!self.asked_to_end, Ordering::Relaxed);
     }
 
     /// Whether a signal has asked this program to end.
@@ -142,6 +165,26 @@ pub async fn end_first_process() -> u8 {
         return exit_code(signals.next_end().await as i32);
     }
     std::future::pending().await
+}
+
+/// Sends a signal to the other processes of this program's group.
+pub fn send_to_neighbours(signal: Signal) {
+    let action = Action::ignore().install(signal as i32);
+    let _ = kill(Pid::from_raw(0), signal);
+    action.install(signal as i32);
+}
+
+/// Ends this program by INT if it was interrupted, unless a command has handled that and chosen
+/// another exit code. Bash ends a script or a loop only for the signal, and not for the code 130.
+/// A parent that has sent INT itself knows of it, and gets the code.
+pub fn pass_on_interrupt(code: u8) {
+    let sender = INTERRUPTER.load(Ordering::Relaxed);
+    let is_from_parent = sender != TERMINAL && sender == getppid().as_raw();
+    let is_unhandled = code == exit_code(Signal::SIGINT as i32) || COMMAND_WAS_UNDISTURBED.load(Ordering::Relaxed);
+    if sender != NOBODY && !is_from_parent && is_unhandled {
+        Action::system_default().install(Signal::SIGINT as i32);
+        let _ = raise(Signal::SIGINT);
+    }
 }
 
 /// The exit code for a process that this signal terminated: 128 plus its number.

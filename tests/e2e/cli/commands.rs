@@ -9,7 +9,7 @@ use ringfence_harness::{
     lacks_linux,
     wait::{poll, until, within},
 };
-use ringfence_machine::processes::{State, Table};
+use ringfence_machine::processes::{Process, State, Table};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::{
@@ -150,7 +150,12 @@ async fn orphans_of_a_command_leave_no_zombies() {
     let parent = id(&child);
     until("the orphans to be collected", async || {
         let children = Table::OWN.all().into_iter().filter(|process| i64::from(process.parent) == parent);
-        let children: Vec<i64> = children.map(|process| process.id.into()).collect();
+        // A zombie has no command line, so it can't pass for the guard or the terminal's witness.
+        let is_helper = |child: &Process| {
+            let name = fs::read_to_string(format!("/proc/{}/cmdline", child.id)).unwrap_or_default();
+            name == "cat\0" || name.starts_with("ringfence\0__guard\0")
+        };
+        let children: Vec<i64> = children.filter(|child| !is_helper(child)).map(|child| child.id.into()).collect();
         if children == [command] { Ok(()) } else { Err(children) }
     })
     .await;

@@ -1,39 +1,58 @@
 //! Starts the child command of `lock run` and similar commands. `ringfence` spawns a second copy of
 //! itself with the subcommand [`VERB`], and that copy execs the child command.
 //!
-//! Before the exec, the copy asks the kernel to kill it if its parent `ringfence` dies. A process
-//! can request that only for itself, and the request survives `exec`. Without the request, the
-//! command would keep running after a killed `ringfence` has lost the lock.
+//! Before the exec, the copy can ask the kernel to kill it if its parent `ringfence` dies. A
+//! process can request that only for itself, and the request survives `exec`.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::owner;
 
-/// The hidden subcommand with which `ringfence` spawns a copy of itself. Its first argument is the
-/// expected parent's process id, and the rest is the command to exec.
+/// The hidden subcommand with which `ringfence` spawns a copy of itself. Its arguments are the
+/// expected parent's process id, whether to die with that parent, and the command to exec.
 pub const VERB: &str = "__become";
 
-/// Execs the command if the arguments (without the program's name) begin with `VERB`. Returns
-/// `None` for any other arguments. Returns a failure if the exec fails.
-pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
-    if arguments.next()? != VERB {
-        return None;
-    }
-    let parent = arguments.next().and_then(|parent| parent.to_str()?.parse().ok());
-    let (Some(parent), Some(program)) = (parent, arguments.next()) else {
-        return Some(Failure::usage(format!("{VERB} is an internal command of ringfence")));
-    };
-    Some(become_command(parent, program, arguments))
+/// Prepares a copy of this program that execs `command`.
+pub fn prepare(command: &[OsString], dies_with_parent: bool) -> std::io::Result<Command> {
+    let mut copy = this_program()?;
+    copy.args([VERB, &std::process::id().to_string(), &dies_with_parent.to_string()]).args(command);
+    Ok(copy)
 }
 
-fn become_command(parent: u32, program: OsString, arguments: impl Iterator<Item = OsString>) -> Failure {
-    if let Err(failure) = die_with(parent) {
+/// Prepares a copy of this program. On Linux, that works even after the program's file has been
+/// replaced on disk.
+pub fn this_program() -> std::io::Result<Command> {
+    let link = Path::new("/proc/self/exe");
+    let path = match link.exists() {
+        true => link.into(),
+        // A chroot may lack `/proc`, which `current_exe` needs on Linux.
+        false => std::env::current_exe().or_else(|error| std::env::args_os().next().map(Into::into).ok_or(error))?,
+    };
+    let mut copy = Command::new(path);
+    copy.arg0("ringfence");
+    Ok(copy)
+}
+
+/// Execs the command, given the arguments after [`VERB`]. Returns only if that fails.
+pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Failure {
+    let parent = arguments.next().and_then(|parent| parent.to_str()?.parse::<u32>().ok());
+    let dies_with_parent = arguments.next().and_then(|dies| dies.to_str()?.parse().ok());
+    let (Some(parent), Some(dies_with_parent), Some(program)) = (parent, dies_with_parent, arguments.next()) else {
+        return Failure::usage(format!("{VERB} is an internal command of ringfence"));
+    };
+    if dies_with_parent && let Err(failure) = die_with_parent() {
         return failure;
+    }
+    // The parent may have died before it could name this process to the guard.
+    if std::os::unix::process::parent_id() != parent {
+        return Failure::new(exit::LOST, "PARENT_GONE", "ringfence was killed before the command started")
+            .next("run it again; the command was not started");
     }
     let error = Command::new(&program).args(arguments).exec();
     if error.kind() == std::io::ErrorKind::NotFound {
@@ -79,22 +98,11 @@ fn not_found(program: &OsStr) -> Failure {
     failed(format!("the command `{name}{more}` was not found")).next(next)
 }
 
-#[cfg(target_os = "linux")]
-fn die_with(parent: u32) -> Result<(), Failure> {
-    use nix::sys::{prctl, signal::Signal};
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(|error| Failure::io("prctl", &error.into()))?;
-    // The parent may have died before the parent-death signal was set, so check that the parent is
-    // still alive.
-    if std::os::unix::process::parent_id() != parent {
-        return Err(Failure::new(exit::LOST, "PARENT_GONE", "ringfence was killed before the command started")
-            .next("run it again; the command was not started"));
-    }
-    Ok(())
-}
-
-/// On other systems, the parent starts a [watchdog](super::watchdog).
-#[cfg(not(target_os = "linux"))]
-fn die_with(_parent: u32) -> Result<(), Failure> {
+/// Only Linux offers this, and a change of user cancels it.
+fn die_with_parent() -> Result<(), Failure> {
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)
+        .map_err(|error| Failure::io("prctl", &error.into()))?;
     Ok(())
 }
 

@@ -8,9 +8,9 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use tokio::process::Child;
 
-use super::descendants::Descendants;
+use super::descendants::{Descendants, Snapshot};
+use super::guard::Watch;
 use super::orphans;
-use super::watchdog::Watchdog;
 use crate::signals;
 
 /// Interval for polling whether all processes have ended. Polling is needed because the system
@@ -24,9 +24,10 @@ const KILL_WAIT: Duration = Duration::from_secs(1);
 pub struct Group {
     /// The command's process id, which is also the id of its process group.
     pub id: Pid,
+    pub watch: Watch,
     descendants: Descendants,
     was_asked_to_end: bool,
-    _watchdog: Option<Watchdog>,
+    is_suspended: bool,
 }
 
 impl Drop for Group {
@@ -36,14 +37,13 @@ impl Drop for Group {
 }
 
 impl Group {
-    /// Starts tracking a command that was just spawned with this [mark](super::descendants::MARK)
-    /// in its environment. Kills the command if it needs a watchdog, and none can be started.
-    pub fn new(id: Pid, mark: String) -> std::io::Result<Self> {
-        let watchdog = (!cfg!(target_os = "linux")).then(|| Watchdog::start(id)).transpose().inspect_err(|_| {
-            let _ = killpg(id, Signal::SIGKILL);
-        })?;
+    /// Starts tracking a command that was just spawned with the watch's mark in its environment.
+    pub fn new(id: Pid, watch: Watch) -> Self {
+        watch.set_group(id);
         orphans::leave_to_its_parent(id);
-        Ok(Self { id, descendants: Descendants::new(id, mark), was_asked_to_end: false, _watchdog: watchdog })
+        let mut descendants = Descendants::new(&watch.mark());
+        descendants.group = Some(id);
+        Self { id, watch, descendants, was_asked_to_end: false, is_suspended: false }
     }
 
     /// Whether a forwarded signal has asked the command to end.
@@ -56,6 +56,25 @@ impl Group {
         let _ = killpg(self.id, signal);
     }
 
+    /// Suspends the process group, as Ctrl-Z does. If the lease ends meanwhile, the guard stops the
+    /// processes that go on.
+    pub fn suspend(&mut self) {
+        self.is_suspended = true;
+        self.send(Signal::SIGTSTP);
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.is_suspended
+    }
+
+    /// Resumes the process group, unless its lease is over.
+    pub fn resume(&mut self) {
+        if !self.watch.is_lease_over() {
+            self.is_suspended = false;
+            self.send(Signal::SIGCONT);
+        }
+    }
+
     /// Sends a signal and then CONT, since a suspended process reacts only to KILL until it is
     /// resumed.
     pub fn forward(&mut self, signal: Signal) {
@@ -63,14 +82,22 @@ impl Group {
             self.was_asked_to_end = true;
             // Record the descendants now. Once their parents have exited, they can't be found
             // through their parent ids.
-            self.descendants.outside_group();
+            self.outside();
         }
         self.send(signal);
-        self.send(Signal::SIGCONT);
+        self.resume();
+    }
+
+    /// Returns the running descendants that have left the process group.
+    fn outside(&mut self) -> Vec<Pid> {
+        if orphans::has_no_descendants() {
+            return Vec::new();
+        }
+        self.descendants.outside_group(&Snapshot::take(|process| process == Pid::this()))
     }
 
     fn send_to_all(&mut self, signals: &[Signal]) {
-        let outside = self.descendants.outside_group();
+        let outside = self.outside();
         for &signal in signals {
             self.send(signal);
             for &process in &outside {
@@ -82,7 +109,7 @@ impl Group {
     fn is_empty(&mut self) -> bool {
         // Reap first, because zombies count as members of the group.
         orphans::collect();
-        killpg(self.id, None) == Err(Errno::ESRCH) && self.descendants.outside_group().is_empty()
+        killpg(self.id, None) == Err(Errno::ESRCH) && self.outside().is_empty()
     }
 
     /// Sends TERM to all remaining processes, and KILL after the grace period or at the deadline.
@@ -95,20 +122,27 @@ impl Group {
         if !self.was_asked_to_end && status.is_some_and(|status| status.code().is_some()) {
             self.descendants.spare_daemons();
         }
-        if self.is_empty() {
-            return false;
-        }
-        self.send_to_all(&[Signal::SIGTERM, Signal::SIGCONT]);
-        let has_ended = tokio::select! {
-            biased;
-            ended = tokio::time::timeout(grace, self.emptied(child, &[])) => ended.is_ok(),
-            () = deadline => false,
-        };
-        if !has_ended {
+        let has_processes = !self.is_empty();
+        if has_processes && !self.terminate(child, grace, deadline).await {
             self.send_to_all(&[Signal::SIGKILL]);
             let _ = tokio::time::timeout(KILL_WAIT, self.emptied(child, &[Signal::SIGKILL])).await;
         }
-        status.is_some()
+        self.watch.end();
+        has_processes && status.is_some()
+    }
+
+    /// Sends TERM, and returns whether all processes have ended in time.
+    async fn terminate(&mut self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) -> bool {
+        // The next owner may have begun long ago, so a suspended command must not wake.
+        if (self.is_suspended && self.watch.is_lease_over()) || !self.watch.grant_grace(grace) {
+            return false;
+        }
+        self.send_to_all(&[Signal::SIGTERM, Signal::SIGCONT]);
+        tokio::select! {
+            biased;
+            ended = tokio::time::timeout(grace, self.emptied(child, &[])) => ended.is_ok(),
+            () = deadline => false,
+        }
     }
 
     /// Waits until no process is left. Sends the `repeated` signals at each poll, to reach

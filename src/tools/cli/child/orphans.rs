@@ -3,11 +3,15 @@
 //! This program is the subreaper for the child command that it runs, so it inherits that command's
 //! orphans. If this program is PID 1 of a container, it inherits all orphans in the container.
 
+#[cfg(target_os = "linux")]
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
-use rustix::io::Errno;
-use rustix::process::{WaitId, WaitIdOptions};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// Finds an exited child without waiting for it, or reaping it.
+#[cfg(target_os = "linux")]
+const PEEK: WaitPidFlag = WaitPidFlag::WEXITED.union(WaitPidFlag::WNOHANG).union(WaitPidFlag::WNOWAIT);
 
 /// The child processes whose exit status the `run` module waits for.
 static COMMANDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -33,10 +37,17 @@ pub fn forget(command: Pid) {
     COMMANDS.lock().retain(|known| *known != command);
 }
 
-/// Whether this program surely has no descendants. A subreaper with any descendant has a child.
+/// Whether this program surely has no descendants but the guard. A subreaper with any descendant
+/// has a child. Call this on the main thread, which starts the commands and adopts their orphans.
+#[cfg(target_os = "linux")]
 pub fn has_no_descendants() -> bool {
-    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-    cfg!(target_os = "linux") && matches!(rustix::process::waitid(WaitId::All, peek), Err(Errno::CHILD))
+    waitid(Id::All, PEEK | WaitPidFlag::__WNOTHREAD) == Err(nix::errno::Errno::ECHILD)
+}
+
+/// Returns false, because on other systems a descendant may be another process's child.
+#[cfg(not(target_os = "linux"))]
+pub fn has_no_descendants() -> bool {
+    false
 }
 
 /// Does nothing, because other systems give all orphans to their first process.
@@ -46,9 +57,7 @@ pub fn collect() {}
 /// Reaps the orphans that have exited.
 #[cfg(target_os = "linux")]
 pub fn collect() {
-    use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
-    let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
+    while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, PEEK) {
         // Leave an exited command for `run` to reap. Until then, `waitid` keeps returning that
         // command instead of other zombies, but `run` reaps the command without delay.
         if COMMANDS.lock().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {

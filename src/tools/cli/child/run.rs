@@ -1,35 +1,26 @@
 //! Starts and supervises the child command of `lock run`, `elect run` and `shards run`.
 
-use std::ffi::OsStr;
 use std::future::pending;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
-use std::time::Duration;
 
 use futures::FutureExt;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+use ringfence_client::Session;
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::broadcast;
 
-use super::become_command;
-use super::descendants;
 use super::group::Group;
-use super::orphans;
-use super::terminal::{Stop, Terminal};
+use super::guard::{self, Watch};
+use super::job::{Event, Job};
+use super::terminal::Terminal;
+use super::{become_command, descendants, orphans};
 use crate::args::RunArgs;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::signals::{Signals, exit_code};
-
-/// Interval for polling whether a shell has given this program the terminal. Polling is needed
-/// because the system sends no notification.
-const TERMINAL_POLL: Duration = Duration::from_millis(200);
-/// Delay before resuming the command after this program was suspended, so that this program first
-/// handles a lock loss or a signal that happened during the suspension.
-const RESUME_DELAY: Duration = Duration::from_millis(10);
 
 /// How a command ended.
 pub enum Ended<L> {
@@ -41,63 +32,57 @@ pub enum Ended<L> {
 
 /// Runs a command in its own process group until the command exits or `lost` resolves. Then stops
 /// the command's remaining processes with TERM, and with KILL after the grace period. Forwards
-/// signals to the group.
+/// signals to the group. The guard stops the command if this program can't, at the latest when the
+/// lease of `session` ends.
 ///
 /// `deadline` cuts the grace period short. Also returns whether the command exited while some of
 /// its processes were still running.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
+    session: Option<&Session>,
     signals: &mut Signals,
     lost: impl Future<Output = L>,
     deadline: impl Future<Output = ()>,
 ) -> Result<(Ended<L>, bool), Failure> {
     orphans::adopt();
-    let mut terminal = Terminal::controlling();
-    let mut children = signal(SignalKind::child()).map_err(|error| Failure::io("signals", &error))?;
     let mut lost = pin!(lost);
     // Don't start the command if the claim is already lost. This program may have been suspended
     // since the grant.
     if let Some(loss) = (&mut lost).now_or_never() {
         return Ok((Ended::Lost(loss), false));
     }
-    let (mut child, mut group) = spawn(args, environment, Stdio::inherit())?;
-    if let Some(terminal) = &mut terminal {
-        terminal.offer(group.id);
-    }
-    let mut resumed = false;
+    let mut job = Job::prepare().map_err(|error| Failure::io("signals", &error))?;
+    let (mut child, mut group) = spawn(args, environment, session, Place::Foreground)?;
+    job.add(&group);
+    let mut last_signal = None;
     let loss = loop {
-        let poll_delay = if resumed { RESUME_DELAY } else { TERMINAL_POLL };
         tokio::select! {
             biased;
-            _ = child.wait() => break None,
+            status = child.wait() => {
+                last_signal = status.ok().and_then(|status| Signal::try_from(status.signal()?).ok());
+                // The guard may have killed the command while this program was suspended.
+                let is_lost = last_signal == Some(Signal::SIGKILL) && group.watch.is_lease_over();
+                break if is_lost { Some(lost.await) } else { None };
+            }
             loss = &mut lost => break Some(loss),
-            signal = signals.next() => {
-                group.forward(signal);
-                resumed = false;
-            }
-            _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.id)) {
-                // After a termination signal, the command tried to read the terminal instead of
-                // exiting. The command may never get the terminal, so stop waiting for the command
-                // to exit.
-                Stop::WaitsForTerminal if group.was_asked_to_end() => break None,
-                Stop::Resumed => resumed = true,
-                _ => {}
+            signal = signals.next() => job.forward(&mut group, signal),
+            event = job.step(&mut group) => match event {
+                Some(Event::Interrupted) => signals.share_interrupt(),
+                Some(Event::Stuck) => break None,
+                None => {}
             },
-            () = tokio::time::sleep(poll_delay), if terminal.as_ref().is_some_and(Terminal::is_awaited) => {
-                if let Some(terminal) = &mut terminal {
-                    terminal.offer(group.id);
-                }
-                if std::mem::take(&mut resumed) {
-                    group.send(Signal::SIGCONT);
-                }
-            }
         }
     };
+    let mut terminal = job.into_terminal();
+    let is_interrupted = terminal.as_mut().is_some_and(|it| it.end_witness(last_signal == Some(Signal::SIGINT)));
     let left_processes = group.end(&mut child, args.grace, deadline).await;
-    if let Some(terminal) = &mut terminal {
-        terminal.take_back();
+    terminal.into_iter().for_each(Terminal::close);
+    // This may end a calling script, whose shell then takes the terminal. So it comes last.
+    if is_interrupted {
+        signals.share_interrupt();
     }
+    signals.note_command_end();
     let ended = match loss {
         Some(loss) => Ended::Lost(loss),
         None => Ended::Exited(code(child.try_wait())?),
@@ -110,6 +95,7 @@ pub async fn run<L>(
 pub async fn run_in_background<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
+    session: Option<&Session>,
     mut signals: broadcast::Receiver<Signal>,
     lost: impl Future<Output = L>,
 ) -> Result<Ended<L>, Failure> {
@@ -118,7 +104,7 @@ pub async fn run_in_background<L>(
     if let Some(loss) = (&mut lost).now_or_never() {
         return Ok(Ended::Lost(loss));
     }
-    let (mut child, mut group) = spawn(args, environment, Stdio::null())?;
+    let (mut child, mut group) = spawn(args, environment, session, Place::Background)?;
     let loss = loop {
         tokio::select! {
             biased;
@@ -134,39 +120,45 @@ pub async fn run_in_background<L>(
     }
 }
 
-fn spawn(args: &RunArgs, environment: &[(&str, String)], input: Stdio) -> Result<(Child, Group), Failure> {
+/// Whether a command is the only one, or one of many.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Foreground,
+    Background,
+}
+
+fn spawn(
+    args: &RunArgs,
+    environment: &[(&str, String)],
+    session: Option<&Session>,
+    place: Place,
+) -> Result<(Child, Group), Failure> {
     let failed = |error: std::io::Error| {
         Failure::new(exit::NOT_EXECUTABLE, "COMMAND_NOT_EXECUTABLE", format!("the command can't be started: {error}"))
             .next("check the limits of this user's processes (`ulimit -u`) and that `ringfence` itself can be executed")
     };
-    let mark = descendants::new_mark();
-    let child = Command::new(this_program().map_err(failed)?)
-        .arg0(OsStr::new("ringfence"))
-        .arg(become_command::VERB)
-        .arg(std::process::id().to_string())
-        .args(&args.command)
+    // The kernel steps in if this program and the guard are killed together. The kill switch serves
+    // one command. The parent-death signal is second best, because it also strikes while the guard
+    // lives, which then can't trace the command's children.
+    let is_one_of_many = place == Place::Background;
+    let mut command = Command::from(become_command::prepare(&args.command, is_one_of_many).map_err(failed)?);
+    let watch = Watch::begin(session).map_err(failed)?;
+    let child = command
         .envs(environment.iter().map(|(name, value)| (name, value)))
-        .env(descendants::MARK, &mark)
-        .stdin(input)
+        .env(descendants::MARK, watch.mark())
+        .stdin(if is_one_of_many { Stdio::null() } else { Stdio::inherit() })
         .process_group(0)
         .spawn()
+        .inspect_err(|_| watch.end())
         .map_err(failed)?;
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
-    match pid {
-        Some(pid) => Ok((child, Group::new(pid, mark).map_err(failed)?)),
-        None => Err(Failure::new(exit::INTERNAL, "INTERNAL", "a started command has no process id")),
+    let Some(id) = child.id() else {
+        return Err(Failure::new(exit::INTERNAL, "INTERNAL", "a started command has no process id"));
+    };
+    let group = Group::new(Pid::from_raw(id.cast_signed()), watch);
+    if !is_one_of_many {
+        guard::aim_kill_switch(group.id);
     }
-}
-
-/// Returns the path of this program. On Linux, the path works even after the program's file has
-/// been replaced on disk.
-fn this_program() -> std::io::Result<std::path::PathBuf> {
-    let link = std::path::Path::new("/proc/self/exe");
-    if link.exists() {
-        return Ok(link.into());
-    }
-    // A chroot may lack `/proc`, which `current_exe` needs on Linux.
-    std::env::current_exe().or_else(|error| std::env::args_os().next().map(Into::into).ok_or(error))
+    Ok((child, group))
 }
 
 /// Returns a command's exit code. A command that still hasn't exited is reported as killed.

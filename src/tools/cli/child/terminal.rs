@@ -1,99 +1,166 @@
-//! Lends the terminal to the child command, so that `ringfence lock run NAME -- bash` works.
+//! Shares the terminal between the child command and the rest of the caller's job.
 //!
 //! The command has its own process group, so that all its processes can be stopped together. But
-//! only the terminal's foreground process group can read from the terminal, and only that group
-//! gets Ctrl-C and Ctrl-Z. So whenever this program is in the foreground, it makes the command's
-//! group the foreground group, and it takes the terminal back afterwards.
+//! only the foreground group can read from the terminal, and only that group gets Ctrl-C and
+//! Ctrl-Z. This program's own group may include a script, `xargs` or a pager. So the terminal stays
+//! with that group until the command needs it, and returns when that group needs it.
 
 use std::fs::File;
+use std::os::fd::AsFd;
 
-use nix::sys::signal::{SigSet, Signal, killpg};
-use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
+use nix::errno::Errno;
+use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::unistd::{Pid, getpgrp, getpid, tcgetpgrp, tcsetpgrp};
+use rustix::fs::{FileType, fstat};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 
-/// This program's controlling terminal.
+use super::descendants::MARK;
+use super::witness::Witness;
+use crate::signals;
+
+/// This program's controlling terminal, while one command runs.
 pub struct Terminal {
     terminal: File,
     own: Pid,
-    /// Whether the command's standard input is the terminal, or the command has tried to use the
-    /// terminal.
+    command: Pid,
+    witness: Option<Witness>,
+    /// Whether the command gets the terminal whenever this program's group has it.
     wanted: bool,
+    /// Whether the command got it. The command may have passed it on, or a shell may have taken it.
     lent: bool,
 }
 
-/// The outcome of checking whether the command was suspended.
+/// The reason why the command's group was suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
-    /// The command isn't suspended, or someone suspended it on purpose.
-    None,
-    /// The command is waiting to use the terminal, but another process group is in the foreground.
-    WaitsForTerminal,
-    /// This program was suspended together with the command, and has been resumed. The command is
-    /// still suspended.
-    Resumed,
+    /// One of its processes has tried to use the terminal.
+    NeedsTerminal,
+    /// It was suspended while it had the terminal, usually by Ctrl-Z.
+    InForeground,
 }
 
 impl Terminal {
-    /// Opens the controlling terminal, if there is one.
-    pub fn controlling() -> Option<Self> {
+    /// Opens the controlling terminal, if there is one, for a command that has just started.
+    pub fn controlling(command: Pid) -> Option<Self> {
         let terminal = File::open("/dev/tty").ok()?;
-        // `tcgetpgrp` succeeds only if standard input is the controlling terminal.
-        let wanted = tcgetpgrp(std::io::stdin()).is_ok();
-        Some(Self { terminal, own: getpgrp(), wanted, lent: false })
+        let witness = Witness::join(command);
+        let mut terminal = Self { terminal, own: getpgrp(), command, witness, wanted: is_whole_job(), lent: false };
+        terminal.offer();
+        Some(terminal)
     }
 
-    /// Whether the command wants the terminal and doesn't have it yet.
-    pub fn is_awaited(&self) -> bool {
-        self.wanted && !self.lent
-    }
-
-    /// Lends the terminal to the command's group, if the command wants the terminal and this
-    /// program is in the foreground (from the start, or after a shell's `fg`). Also resumes the
-    /// group, in case the group was suspended while waiting for the terminal.
-    pub fn offer(&mut self, command: Pid) {
-        if self.wanted && tcgetpgrp(&self.terminal) == Ok(self.own) {
-            // If this fails, the command still runs, but can't read from the terminal.
-            self.lent = tcsetpgrp(&self.terminal, command).is_ok();
-            let _ = killpg(command, Signal::SIGCONT);
+    /// Lends the terminal if the command wants it and this program is in the foreground. Returns
+    /// whether it did. Also resumes the command, which may be waiting for the terminal.
+    pub fn offer(&mut self) -> bool {
+        let lends = self.wanted && self.is_with(self.own) && self.give_to(self.command);
+        if lends {
+            self.lent = true;
+            let _ = killpg(self.command, Signal::SIGCONT);
         }
+        lends
     }
 
-    /// Takes the terminal back if it is lent.
-    pub fn take_back(&mut self) {
-        if !std::mem::take(&mut self.lent) {
-            return;
+    /// Lends the terminal now or after a shell's `fg`. Returns whether the command can go on.
+    pub fn request(&mut self) -> bool {
+        self.wanted = true;
+        if self.offer() || self.is_with(self.command) {
+            return true;
         }
-        // Block SIGTTOU first. Otherwise that signal suspends a background process that takes the
-        // terminal.
-        let mut mask = SigSet::empty();
-        mask.add(Signal::SIGTTOU);
-        if mask.thread_block().is_ok() {
-            let _ = tcsetpgrp(&self.terminal, self.own);
-            let _ = mask.thread_unblock();
+        if std::env::var_os(MARK).is_some() {
+            // An enclosing `run` has to lend the terminal first.
+            signals::send_to_neighbours(Signal::SIGTTIN);
         }
+        false
     }
 
-    /// If the command was suspended while it had the terminal (Ctrl-Z), suspends this program too,
-    /// so that the shell regains control. Returns when the shell resumes this program. The session
-    /// isn't renewed meanwhile, so the lock is lost after the TTL. The caller must check for a lost
-    /// lock before resuming the command.
-    pub fn follow_stop(&mut self, command: Pid) -> Stop {
-        let Some(signal) = stopping_signal(command) else {
-            return Stop::None;
-        };
+    /// Takes the terminal back for the other processes of this program's group, such as a pager,
+    /// and resumes those that wait for it. Returns false if the whole job is in the background.
+    pub fn return_to_neighbours(&mut self) -> bool {
+        self.wanted = false;
+        self.take_back();
+        self.is_with(self.own) && killpg(self.own, Signal::SIGCONT).is_ok()
+    }
+
+    /// Takes the terminal back for good, after the command's end.
+    pub fn close(mut self) {
         if self.lent {
-            self.take_back();
-            // Suspend this program's own process group. The call returns once the shell resumes the
-            // group.
-            let _ = killpg(self.own, Signal::SIGTSTP);
-            return Stop::Resumed;
+            self.return_to_neighbours();
         }
-        if matches!(signal, Signal::SIGTTIN | Signal::SIGTTOU) {
-            self.wanted = true;
-            return Stop::WaitsForTerminal;
-        }
-        Stop::None
     }
+
+    /// Takes the terminal back, unless a shell has taken it meanwhile.
+    pub fn take_back(&mut self) {
+        let is_abandoned = |group| killpg(group, None) == Err(Errno::ESRCH);
+        if std::mem::take(&mut self.lent)
+            && tcgetpgrp(&self.terminal).is_ok_and(|group| group == self.command || is_abandoned(group))
+        {
+            self.give_to(self.own);
+        }
+    }
+
+    /// Returns why the command's group was suspended since the last call, if that needs an answer.
+    pub fn stop(&self) -> Option<Stop> {
+        let witnessed = self.witness.as_ref().and_then(|witness| stopping_signal(witness.id()));
+        let signals = [stopping_signal(self.command), witnessed];
+        if signals.iter().any(|signal| matches!(signal, Some(Signal::SIGTTIN | Signal::SIGTTOU))) {
+            return Some(Stop::NeedsTerminal);
+        }
+        (signals[0].is_some() && self.is_with(self.command)).then_some(Stop::InForeground)
+    }
+
+    /// Looks for the changes of which the system sends no notice, such as `fg` for a running job.
+    /// Returns whether Ctrl-C has reached the command alone.
+    pub fn poll(&mut self) -> bool {
+        // If `sudo` has made the command root, only the terminal can pass Ctrl-C to it.
+        self.wanted |= kill(self.command, None) == Err(Errno::EPERM);
+        self.offer();
+        if self.wanted && tcgetpgrp(&self.terminal).is_err() {
+            // The terminal was closed. A command that waits for it must learn that.
+            self.wanted = false;
+            let _ = killpg(self.command, Signal::SIGCONT);
+        }
+        let Some(witness) = self.witness.take_if(Witness::has_ended) else { return false };
+        self.witness = Witness::join(self.command);
+        witness.saw_interrupt() && self.lent
+    }
+
+    /// Runs `send`, whose signal to the command's group must not pass for Ctrl-C.
+    pub fn unwitnessed(&mut self, send: impl FnOnce()) {
+        self.witness = None;
+        send();
+        self.witness = Witness::join(self.command);
+    }
+
+    /// Leaves the command's group to its own processes. Returns whether Ctrl-C has reached the
+    /// command alone. Without a witness, only the command's death by INT shows that.
+    pub fn end_witness(&mut self, died_of_interrupt: bool) -> bool {
+        self.witness.take().map_or(died_of_interrupt, Witness::saw_interrupt) && self.lent
+    }
+
+    fn is_with(&self, group: Pid) -> bool {
+        tcgetpgrp(&self.terminal) == Ok(group)
+    }
+
+    fn give_to(&self, group: Pid) -> bool {
+        // Unless TTOU is blocked, a background process that sets the foreground gets that signal.
+        let mask = SigSet::from(Signal::SIGTTOU);
+        let is_given = mask.thread_block().and_then(|()| tcsetpgrp(&self.terminal, group)).is_ok();
+        let _ = mask.thread_unblock();
+        is_given
+    }
+}
+
+/// Whether a shell has started this program as a job of its own, with the terminal as its input.
+/// No other process needs the terminal then, and some commands act differently in the background.
+fn is_whole_job() -> bool {
+    fn is_pipe(file: impl AsFd) -> bool {
+        fstat(file).is_ok_and(|file| matches!(FileType::from_raw_mode(file.st_mode), FileType::Fifo | FileType::Socket))
+    }
+    // `tcgetpgrp` succeeds only for the controlling terminal.
+    getpgrp() == getpid()
+        && tcgetpgrp(std::io::stdin()).is_ok()
+        && !is_pipe(std::io::stdout())
+        && !is_pipe(std::io::stderr())
 }
 
 /// Returns the signal that has suspended this child since the last call, if any.

@@ -12,7 +12,7 @@ use crate::context::{Context, Done};
 use crate::output::exit;
 use crate::signals::{Signals, exit_code};
 
-/// A terminal sends these to the command alone, so only its exit code shows that the user is done.
+/// A terminal may send these to the command alone. Its exit code then shows that the user is done.
 const TERMINAL_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT];
 
 /// Campaigns until the command exits, and returns its exit code. With `keeps_going`, a command that

@@ -88,8 +88,9 @@ impl Held {
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
         let mut environment = environment::variables(variable, self.session.id(), &claims);
         environment.extend(cluster_variables(context));
+        let lost = self.ended(context.output);
         let (ended, left_processes) =
-            run::run(args, &environment, signals, self.ended(context.output), self.lease_ending()).await?;
+            run::run(args, &environment, Some(&self.session), signals, lost, self.lease_ending()).await?;
         if let (Ended::Exited(code), true) = (&ended, left_processes) {
             let _ = self.outlived_exit.set(*code);
         }

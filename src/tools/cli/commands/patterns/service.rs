@@ -55,7 +55,7 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
         std::future::pending::<Infallible>().await
     };
     let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone())];
-    let ended = run::run(&args.run, &environment, &mut forwarded, supervise, std::future::pending()).await;
+    let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise, std::future::pending()).await;
     registration.close().await;
     ended.map(|(Ended::Exited(code), _)| code)
 }

@@ -186,7 +186,8 @@ impl Commands {
         let (mut pause, tally) = (PAUSE_MIN, self.failures.track(number));
         loop {
             let started = Instant::now();
-            let ended = run_in_background(&self.args, &variables, self.signals.subscribe(), over.clone()).await;
+            let signals = self.signals.subscribe();
+            let ended = run_in_background(&self.args, &variables, Some(share.session()), signals, over.clone()).await;
             let succeeded = matches!(ended, Ok(Ended::Exited(0)));
             let why = match ended {
                 Ok(Ended::Lost(())) => return,

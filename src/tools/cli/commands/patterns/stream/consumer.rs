@@ -82,7 +82,7 @@ impl Handler {
         variables.push(("RINGFENCE_EVENT", super::lines::json(Object::new(), &event)));
         let command = tokio::spawn(async move {
             let _running = running;
-            run_in_background(&self.args, &variables, self.signals.subscribe(), unwanted.map(drop)).await
+            run_in_background(&self.args, &variables, None, self.signals.subscribe(), unwanted.map(drop)).await
         });
         match command.await? {
             Ok(Ended::Exited(0)) => Ok(()),
