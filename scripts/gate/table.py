@@ -149,6 +149,7 @@ STEPS = [
              f"{HICCUPS} sample"),
     *sampled(real("disks", "long", "tests/compat/disks/run"),
              "tests/compat/disks/run ext4 full-pool appends"),
+    real("terminals", "long", "tests/compat/terminals/run"),
     real("failed-calls", "long", "python tests/compat/disks/failed_calls.py"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),
