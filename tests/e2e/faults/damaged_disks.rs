@@ -166,6 +166,26 @@ async fn running_members_write_their_damaged_files_anew_and_show_that() {
 }
 
 #[tokio::test]
+async fn a_repair_ends_only_when_all_deleted_files_are_back() {
+    let cluster = filled(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
+    let data = cluster.node(1).data();
+    let snapshot_index = async || {
+        cluster.raw(1).put("k", "v").await.unwrap();
+        cluster.raw(1).status().await.unwrap().snapshot_index
+    };
+    poll("a snapshot", snapshot_index, |index| *index > 0).await;
+    cluster.node(1).pause().await.unwrap();
+    ["log", "snapshots"].iter().for_each(|folder| fs::remove_dir_all(data.join(folder)).unwrap());
+    ["log.synced", ".member"].iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
+    cluster.node(1).resume().await.unwrap();
+    until_alarms(&cluster, 1, &["repaired"]).await;
+    cluster.kill([1]).await;
+    assert!(data.join(".member").exists());
+    cluster.spawn([1]);
+    expect_all_keys(&cluster, 1).await;
+}
+
+#[tokio::test]
 async fn a_restore_names_the_gap_in_a_damaged_log_and_passes_it_only_on_request() {
     let old = filled(Cluster::builder().nodes(1)).await;
     old.kill([1]).await;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
 use ringfence_consensus::AlarmKind;
 use ringfence_replica::{Replica, blocking};
 use tokio::time::Instant;
@@ -36,8 +37,8 @@ use crate::{
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the member looks whether `.damaged` exists.
 const EVIDENCE_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a repair that has failed. Each attempt may write a snapshot.
-const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// The longest pause after a repair that has failed. Each attempt may write a snapshot.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A dying disk gives ever more findings, so only this many a day get a folder in `.damaged`.
 const FOLDERS_A_DAY_MAX: usize = 3;
 /// A damaged log is kept only if this many such logs would fit beside the reserve.
@@ -49,7 +50,8 @@ pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
     if parts.settings.scrub_interval.is_zero() && matches!(parts.settings.data, DataPlace::Memory(_)) {
         return;
     }
-    let scrubber = Scrubber { parts: parts.clone(), reclaimer: Reclaimer::new(parts, replica) };
+    let scrubber =
+        Scrubber { parts: parts.clone(), reclaimer: Reclaimer::new(parts, replica), mended: Mutex::default() };
     Runtime::spawn(async move {
         let work = async {
             scrubber.await_own_files().await;
@@ -62,6 +64,8 @@ pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
 struct Scrubber {
     parts: Arc<Parts>,
     reclaimer: Reclaimer,
+    /// A finding in the member file, which its check has written anew at once.
+    mended: Mutex<Option<Flaw>>,
 }
 
 impl Scrubber {
@@ -102,12 +106,12 @@ impl Scrubber {
         };
         let (checked, mended) = blocking(check).await?;
         if let Some(flaw) = mended? {
-            self.report(&[flaw]).await;
-            self.repaired().await;
+            *self.mended.lock() = Some(flaw);
         }
         checked
     }
 
+    /// Only this task reports findings, so that no repair ends the alarm of another.
     async fn keep_mending(&self) {
         let disk = &self.parts.disk;
         loop {
@@ -122,14 +126,18 @@ impl Scrubber {
                 true => flaw,
                 false => within(paths.directory.clone())(flaw),
             }));
+            flaws.extend(self.mended.lock().take());
             if flaws.is_empty() {
                 continue;
             }
             let evidence = self.report(&flaws).await;
+            // The first attempt may fail because it meets further damage.
+            let mut pause = POLL_EVERY / 5;
             while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
-                tracing::warn!(%error, next_try_in = ?RETRY_PAUSE, "the damaged files can't be written anew yet");
+                tracing::warn!(%error, next_try_in = ?pause, "the damaged files can't be written anew yet");
                 self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
-                Runtime::sleep(RETRY_PAUSE).await;
+                Runtime::sleep(pause).await;
+                pause = RETRY_PAUSE_MAX.min(pause * 2);
             }
             tracing::info!("this member has written its damaged files anew, and nothing is lost");
             self.repaired().await;
@@ -158,7 +166,7 @@ impl Scrubber {
 
     async fn mend(&self, has_damaged_log: bool, evidence: Option<PathBuf>) -> io::Result<()> {
         let Parts { raft, disk, participation, .. } = &*self.parts;
-        if !participation.shares_state() {
+        if !participation.shares_state() && (has_damaged_log || disk.snapshots.has_damage()) {
             return Err(io::Error::other("its state differs from the majority's, and its files are the evidence"));
         }
         if disk.snapshots.has_damage() {
@@ -174,7 +182,8 @@ impl Scrubber {
             let fits = disk.free_space.holds(disk.log.disk_bytes().saturating_mul(KEPT_LOGS_FIT));
             disk.log.rewrite(evidence.filter(|_| fits)).await?;
         }
-        Ok(())
+        let member_file = disk.identity.member_file.clone();
+        blocking(move || member_file.mend()).await?.map(drop)
     }
 
     async fn repaired(&self) {
