@@ -150,6 +150,8 @@ STEPS = [
     *sampled(real("disks", "long", "tests/compat/disks/run"),
              "tests/compat/disks/run ext4 full-pool appends"),
     real("terminals", "long", "tests/compat/terminals/run"),
+    *sampled(real("damage", "long", "tests/compat/disks/run damage"),
+             "tests/compat/disks/run damage sample"),
     real("failed-calls", "long", "python tests/compat/disks/failed_calls.py"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),

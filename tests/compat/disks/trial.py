@@ -52,11 +52,11 @@ class Trial(Members):
         finally:
             connection.close()
 
-    def try_put(self, size_bytes: int) -> bool:
+    def try_put(self, size_bytes: int, timeout_s: float = 10) -> bool:
         self.attempts += 1
         key = encoded(f"key/{self.attempts}".encode())
         value = encoded(os.urandom(size_bytes))
-        if self.call(self.all[-1], "kv/put", 10, key=key, value=value):
+        if self.call(self.all[-1], "kv/put", timeout_s, key=key, value=value):
             self.acknowledged[key] = value
         return key in self.acknowledged
 

@@ -29,6 +29,8 @@ LOOP_SET_STATUS64 = 0x4C04
 LOOP_GET_STATUS64 = 0x4C05
 LOOP_INFO_BYTES = 232
 SIZE_LIMIT_OFFSET = 32
+FS_IOC_SHUTDOWN = 0x8004587D
+SHUTDOWN_WITHOUT_FLUSH = 2
 
 
 class Volume:
@@ -111,3 +113,12 @@ class Volume:
         """Empties the page cache, as a reboot does."""
         self.unmount()
         output("mount", self.device, self.path)
+
+    def cut_power(self) -> None:
+        """Loses all that isn't synced, as xfstests does it. No file may be open."""
+        root = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.ioctl(root, FS_IOC_SHUTDOWN, struct.pack("I", SHUTDOWN_WITHOUT_FLUSH))
+        finally:
+            os.close(root)
+        self.remount()
