@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -21,12 +23,13 @@ const (
 	steadyTerm = 10 * time.Second
 )
 
-// WithKeepGoing makes [Election.Lead] go on after any error of the work. The candidate logs the
-// error, resigns, and campaigns again after a pause that grows from 0.5 to 5 seconds.
+// WithKeepGoing makes [Election.Lead] go on after any error or panic of the work. The candidate
+// logs it, resigns, and campaigns again after a pause that grows from 0.5 to 5 seconds.
 func WithKeepGoing() LockOption { return WithKeepGoingIf(func(error) bool { return true }) }
 
 // WithKeepGoingIf is like [WithKeepGoing], but asks about each error that would end the campaign.
-// The candidate has resigned by then. If decide returns false, [Election.Lead] returns the error.
+// The candidate has resigned by then. If decide returns false, [Election.Lead] returns the error,
+// or passes the panic on.
 func WithKeepGoingIf(decide func(error) bool) LockOption {
 	return func(c *claim) { c.keepsGoing = &decide }
 }
@@ -52,15 +55,32 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 		c.keepsGoing = *c.wanted.keepsGoing
 	}
 	c.wanted.keepsGoing, c.wanted.status = nil, nil
-	c.status.begin()
-	defer func() { c.status.end(err) }()
+	c.status.begin(e.client)
+	err = errNoReturn
+	defer func() { c.end(ctx, err) }()
 	if work == nil {
 		return invalid("the work is nil")
 	}
 	if c.wanted.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE {
 		return invalid("an election has one leader, so it takes neither WithShared nor WithPermits")
 	}
-	return c.run(context.WithValue(ctx, campaignAround{}, c), work)
+	err = c.run(context.WithValue(ctx, campaignAround{}, c), work)
+	if recovered, ok := errors.AsType[*panicError](err); ok {
+		panic(recovered.value)
+	}
+	return err
+}
+
+var errNoReturn = errors.New("ringfence: the leader's work has panicked, or ended its goroutine")
+
+// A panicError stands for a panic of the work, in a campaign that may keep going.
+type panicError struct {
+	value any
+	stack []byte
+}
+
+func (e *panicError) Error() string {
+	return fmt.Sprintf("ringfence: the leader's work has panicked: %v\n%s", e.value, e.stack)
 }
 
 // A campaign is one call of Lead.
@@ -113,6 +133,16 @@ func (c *campaign) run(ctx context.Context, work func(context.Context, *Lock) er
 	}
 }
 
+// end reports the campaign's end. The program's own stop is no cause for an alarm.
+func (c *campaign) end(ctx context.Context, err error) {
+	c.status.end(err)
+	report := c.wanted.client.log.Error
+	if err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err()) || errors.Is(err, ErrClosed) {
+		report = c.wanted.client.log.Info
+	}
+	report("ringfence: the campaign has ended", "election", c.wanted.name, "cause", cmp.Or[any](err, "its work has returned"))
+}
+
 // win waits for a term.
 func (c *campaign) win(ctx context.Context) (*Lock, error) {
 	var problem string
@@ -139,9 +169,16 @@ func (c *campaign) win(ctx context.Context) (*Lock, error) {
 func (c *campaign) serve(ctx context.Context, term *Lock, work func(context.Context, *Lock) error) (length time.Duration, err, loss error) {
 	begun := time.Now()
 	c.innerLoss.Store(nil)
-	err, loss = term.run(ctx, func(ctx context.Context, term *Lock) error {
+	err, loss = term.run(ctx, func(ctx context.Context, term *Lock) (err error) {
 		defer c.status.follow(term)()
 		defer func() { length = time.Since(begun) }()
+		if c.keepsGoing != nil {
+			defer func() {
+				if value := recover(); value != nil {
+					err = &panicError{value, debug.Stack()}
+				}
+			}()
+		}
 		return work(ctx, term)
 	})
 	// Most code reports an ended context as context.Canceled, and drops its cause.

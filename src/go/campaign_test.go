@@ -125,3 +125,19 @@ func TestAWaiterThatHangsLosesTheLockThatItWasGranted(t *testing.T) {
 	defer stop()
 	is(t, server.Client().WithLock(patient, "job", func(context.Context, *ringfence.Lock) error { return nil }, long), nil)
 }
+
+func TestAPanicEndsOnlyTheTermUnlessTheProgramDecidesOtherwise(t *testing.T) {
+	var ends, terms int
+	client := ringfencetest.Start(t).Client(onLog("has ended\" election=boss", func() { ends++ }))
+	var status ringfence.CampaignStatus
+	defer func() {
+		equal(t, recover(), any(2))
+		equal(t, ends, 1)
+		equal(t, strings.Contains(status.LastError().Error(), "panicked: 2"), true)
+	}()
+	once := ringfence.WithKeepGoingIf(func(error) bool { return terms == 1 })
+	client.Election("boss").Lead(t.Context(), "me", func(context.Context, *ringfence.Lock) error {
+		terms++
+		panic(terms)
+	}, long, once, ringfence.WithStatus(&status))
+}

@@ -2,6 +2,7 @@ package ringfence
 
 import (
 	"context"
+	"fmt"
 	"sync"
 )
 
@@ -29,6 +30,8 @@ type CampaignStatus struct {
 	term             *Lock
 	isHung, hasEnded bool
 	lastError        error
+	// The client of the campaign that runs, or nil.
+	client *Client
 }
 
 // WithStatus makes [Election.Lead] keep the status current.
@@ -52,10 +55,16 @@ func (s *CampaignStatus) State() CampaignState {
 }
 
 // LastError returns the latest error that ended a term or the campaign, or kept the candidate out
-// of the queue. It stays while the candidate leads again. Before the first error it is nil.
+// of the queue. It stays while the candidate leads again. Before the first error it is nil. While
+// the candidate waits in an outage, it is [ErrUnavailable].
 func (s *CampaignStatus) LastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.client != nil && s.term == nil {
+		if trouble := s.client.router.trouble(); trouble != "" {
+			return fmt.Errorf("%w: %s", ErrUnavailable, trouble)
+		}
+	}
 	return s.lastError
 }
 
@@ -65,13 +74,19 @@ func (s *CampaignStatus) update(change func()) {
 	change()
 }
 
-func (s *CampaignStatus) begin() { s.update(func() { s.hasEnded = false }) }
+func (s *CampaignStatus) begin(client *Client) {
+	s.update(func() {
+		s.hasEnded = false
+		s.client = client
+	})
+}
 
 func (s *CampaignStatus) note(err error) { s.update(func() { s.lastError = err }) }
 
 func (s *CampaignStatus) end(err error) {
 	s.update(func() {
 		s.hasEnded = true
+		s.client = nil
 		if err != nil {
 			s.lastError = err
 		}

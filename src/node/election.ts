@@ -1,6 +1,7 @@
 // Elections, for candidates and observers.
 
 import { inspect } from "node:util";
+import { Campaign } from "./campaign";
 import { call, callUntil, type Handle } from "./engine";
 import {
   LockLostError,
@@ -85,6 +86,7 @@ function isOutageOrLoss(error: unknown): error is Error {
  * losses. `earlier` has those of the term before.
  */
 async function absorb(
+  campaign: Campaign,
   error: unknown,
   earlier: string[],
   keepGoing: WhileLeadingOptions["keepGoing"],
@@ -95,11 +97,10 @@ async function absorb(
   // campaign, and would end every term.
   const recurs = failures.some((one) => one.includes(" was lost: ") && earlier.includes(one));
   if (failures.length > 0 && !recurs) {
-    const warning = `an outage or a loss ended a term: ${failures.join("; ")}`;
-    process.emitWarning(warning, "RingfenceWarning");
+    campaign.warn(`an outage or a loss ended a term of ${campaign.label}: ${failures.join("; ")}`);
   } else if (typeof keepGoing === "function" ? await keepGoing(error) : keepGoing) {
-    const warning = "an error ended a term; the campaign goes on";
-    process.emitWarning(warning, { type: "RingfenceWarning", detail: inspect(error) });
+    const warning = `an error ended a term of ${campaign.label}; the campaign goes on`;
+    campaign.warn(warning, inspect(error));
   } else {
     throw error;
   }
@@ -124,20 +125,28 @@ export class Election {
     }
     // These are null unless an error has ended the last term.
     let failures: string[] | null = null;
-    for await (const term of this.terms(options, () => failures !== null)) {
-      const earlier: string[] = failures ?? [];
-      failures = null;
-      try {
-        await watched(term, work);
-      } catch (error) {
-        // No later term would make up for a last save that has failed.
-        if (options.signal?.aborted && !isAbort(error, term)) throw error;
-        if (!isOver(error, term)) {
-          failures = await absorb(error, earlier, keepGoing);
-        } else if (!isExpected(error, term)) {
-          process.emitWarning(`an error ended a term that was over: ${error}`, "RingfenceWarning");
+    const campaign = new Campaign(this.name);
+    try {
+      for await (const term of this.terms(options, () => failures !== null)) {
+        const earlier: string[] = failures ?? [];
+        failures = null;
+        try {
+          await watched(term, work);
+        } catch (error) {
+          // No later term would make up for a last save that has failed.
+          if (options.signal?.aborted && !isAbort(error, term)) throw error;
+          if (!isOver(error, term)) {
+            failures = await absorb(campaign, error, earlier, keepGoing);
+          } else if (!isExpected(error, term)) {
+            campaign.warn(`an error ended a term that was over, of ${campaign.label}: ${error}`);
+          }
         }
       }
+    } catch (error) {
+      campaign.fail(error);
+      throw error;
+    } finally {
+      campaign.end();
     }
   }
 
@@ -146,7 +155,15 @@ export class Election {
    * The candidate resigns at the end of each round, and campaigns again through any outage.
    */
   async *lead(options: LeadOptions = {}): AsyncGenerator<Term, void> {
-    yield* this.terms(options, () => false);
+    const campaign = new Campaign(this.name);
+    try {
+      yield* this.terms(options, () => false);
+    } catch (error) {
+      campaign.fail(error);
+      throw error;
+    } finally {
+      campaign.end();
+    }
   }
 
   /** `hasFailed` tells whether an error ended the last term. The engine then pauses longer. */

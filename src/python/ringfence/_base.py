@@ -38,6 +38,8 @@ Names: TypeAlias = Iterable[Data] | Callable[..., Iterable[Data]]
 # The code of the error that tells a leader to stop, while it can still write.
 HANDED_OVER = "handed_over"
 _OUTAGES = (UnavailableError, UnknownOutcomeError, UntrustedError)
+# The modules of the timeouts that are no `Exception`.
+_GREENLET_TIMEOUTS = ("gevent.timeout", "eventlet.timeout")
 _NESTED = (
     "this thread or task waits for the lock %r while it holds it; "
     "locks aren't reentrant, so pass the lock on"
@@ -133,6 +135,8 @@ class BaseHold:
         self._idle_at_exit = False
         # The exception that was being handled when the block began.
         self._earlier_error: BaseException | None = None
+        # The program has cancelled the task that ran the block.
+        self._was_cancelled = False
 
     @property
     def held(self) -> bool:
@@ -286,7 +290,7 @@ class BaseHold:
         """
         raise NotImplementedError
 
-    def _absorb(self, error: BaseException | None, is_cancelled: bool = False) -> bool:
+    def _absorb(self, error: BaseException | None) -> bool:
         """Ends a block without a loss. Returns True to suppress `error`, the block's exception."""
         return False
 
@@ -359,6 +363,8 @@ class BaseTerm(BaseLock):
     _earlier_failures: frozenset[str] = frozenset()
     # The block has raised while it led, even if the program catches that around the block.
     _has_failed = False
+    # The error that the block has passed on to the program, unless that was the program's stop.
+    _failure: BaseException | None = None
     _keep_going: KeepGoing = False
 
     def _keeping_going(self, keep_going: KeepGoing) -> Self:
@@ -377,23 +383,31 @@ class BaseTerm(BaseLock):
         term._earlier_failures = self._failures
         return term._keeping_going(self._keep_going)
 
-    def _absorb(self, error: BaseException | None, is_cancelled: bool = False) -> bool:
-        if not isinstance(error, Exception):
+    def _is_failure(self, error: BaseException) -> bool:
+        """False for the program's own stop. A child task's cancellation is no such stop."""
+        if is_cancellation(error):
+            return not self._was_cancelled
+        return isinstance(error, Exception) or type(error).__module__ in _GREENLET_TIMEOUTS
+
+    def _absorb(self, error: BaseException | None) -> bool:
+        if error is None or not all(map(self._is_failure, _leaves(error))):
             return False
         self._has_failed = True
+        name = self._arguments["name"]
         if all(map(_is_outage_or_loss, _leaves(error))):
             self._failures = frozenset(map(str, _leaves(error)))
             # A loss names its token or session. If it recurs, that lock or session comes from
             # outside the campaign, and would end every term.
             if not any(" was lost: " in one for one in self._failures & self._earlier_failures):
                 texts = "; ".join(sorted(self._failures))
-                logger().warning("an outage or a loss ended a term: %s", texts)
+                logger().warning("an outage or a loss ended a term of %r: %s", name, texts)
                 return True
         # No later term would make up for a last save that has failed.
-        is_last = is_cancelled or any(map(_is_exit, errors_since(self._earlier_error, error)))
-        if is_last or not self._goes_on_after(error):
+        is_exit = any(map(_is_exit, errors_since(self._earlier_error, error)))
+        if is_exit or self._was_cancelled or not self._goes_on_after(_as_exception(error)):
+            self._failure = error
             return False
-        logger().warning("an error ended a term; the campaign goes on", exc_info=error)
+        logger().warning("an error ended a term of %r; the campaign goes on", name, exc_info=error)
         return True
 
     def _goes_on_after(self, error: Exception) -> bool:
@@ -406,11 +420,12 @@ class BaseTerm(BaseLock):
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         if ours or error is None:
             return ours
-        errors = BaseExceptionGroup("", [error])
-        if errors.split((Exception, Interrupted))[1]:
+        errors = [one for one in _leaves(error) if not isinstance(one, LockLostError | Interrupted)]
+        if not all(map(self._is_failure, errors)):
             return False
-        if errors.split((LockLostError, Interrupted))[1]:
-            logger().warning("an error ended a term that was lost", exc_info=error)
+        if errors:
+            name = self._arguments["name"]
+            logger().warning("an error ended a term that was lost, of %r", name, exc_info=error)
         return True
 
 
@@ -470,6 +485,19 @@ def _is_outage_or_loss(error: BaseException) -> bool:
     """A refused login or certificate counts as an outage, because both get renewed."""
     is_login = isinstance(error, RefusedError) and error.reason == "UNIDENTIFIED"
     return is_login or isinstance(error, (*_OUTAGES, LockLostError, SessionLostError))
+
+
+def is_cancellation(error: BaseException | None) -> bool:
+    asyncio = sys.modules.get("asyncio")  # It is slow to import.
+    return asyncio is not None and isinstance(error, asyncio.CancelledError)
+
+
+def _as_exception(error: BaseException) -> Exception:
+    if isinstance(error, Exception):
+        return error
+    wrapper = RuntimeError(f"a part of the work was stopped: {error!r}")
+    wrapper.__cause__ = error
+    return wrapper
 
 
 def _is_exit(error: BaseException) -> bool:

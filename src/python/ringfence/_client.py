@@ -16,6 +16,7 @@ from ._base import (
     listed,
     takes_lock,
 )
+from ._campaign import Campaign
 from ._engine import run, wait
 from ._hold import Hold
 from ._kv import Kv, Stream
@@ -101,26 +102,28 @@ class Election:
         The candidate resigns at the end of each round, and campaigns again through any outage.
         Observers see `value`. Of the candidates that wait, the one with the highest `priority`
         leads next. A term ends once a candidate with a higher one has waited for `yield_after`.
-        With `keep_going`, any `Exception` in a term's block is logged, and ends only the term. A
-        function decides that for each error that would end the campaign. The other arguments are
-        those of `Client.lock`.
+        With `keep_going`, any error in a term's block is logged, and ends only the term, unless it
+        is an exit or the cancellation of the campaign's own task. A function decides that for each
+        error that would end the campaign. The other arguments are those of `Client.lock`.
         """
         options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
         options |= dict(priority=priority, yield_after=yield_after)
         term = Term("campaign", self._target, on_lost, interrupt, **options)
         term._keeping_going(keep_going)
-        while True:
-            try:
+        with Campaign(self._name) as campaign:
+            while True:
+                campaign.follow(term)
                 try:
-                    if not term._take():
-                        return
-                except LockLostError:
-                    pass  # The term ended before it began.
-                else:
-                    yield term
-            finally:
-                term._end()
-            term = term._next()
+                    try:
+                        if not term._take():
+                            return
+                    except LockLostError:
+                        pass  # The term ended before it began.
+                    else:
+                        yield term
+                finally:
+                    term._end()
+                term = term._next()
 
     def leader(self) -> Leader | None:
         """Returns the leader, or None if there is none."""

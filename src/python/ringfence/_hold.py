@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ._base import BaseHold, errors_since
+from ._base import BaseHold, errors_since, is_cancellation
 from ._engine import process, uses_greenlets, wait
 from ._interruption import is_safe, on_ignored, on_raised, without_collector
 from ._native import Block, Interrupted
@@ -179,6 +179,8 @@ class Hold(BaseHold, Block):
             self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
+        # A block in a coroutine can't tell whose cancellation it has met.
+        self._was_cancelled = is_cancellation(error) and _shares_thread()
         if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error)

@@ -181,3 +181,55 @@ def test_a_forked_child_goes_on_campaigning(python):
             term.check()
     """
     succeeds(python(code))
+
+
+async def await_a_cancelled_child():
+    child = asyncio.create_task(asyncio.Event().wait())
+    child.cancel()
+    await child
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_cancelled_child_ends_only_the_term(ringfence_server, caplog, is_lost):
+    client, tokens = ringfence_server.aio_client(), []
+
+    async def lead():
+        terms = client.election("boss").lead(ttl=LONG_TTL, keep_going=True, interrupt=False)
+        async for term in terms:
+            async with term:
+                tokens.append(term.token)
+                if len(tokens) == 2:
+                    asyncio.current_task().cancel()
+                elif is_lost:
+                    ringfence_server.lose(term)
+                await await_a_cancelled_child()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(lead())
+    assert len(tokens) == 2
+    assert "an error ended a term" in caplog.text
+    assert "'boss'" in caplog.text
+
+
+def test_a_cancellation_in_an_inner_loop_ends_only_the_term(client, name):
+    errors = []
+
+    def keep_going(error):
+        errors.append(error)
+        return True
+
+    terms = client.election(name).lead(ttl=LONG_TTL, keep_going=keep_going)
+    with next(terms):
+        asyncio.run(await_a_cancelled_child())
+    assert isinstance(errors[0].__cause__, asyncio.CancelledError)
+
+
+def test_a_cancelled_child_that_ends_the_campaign_is_logged(ringfence_server, caplog):
+    async def lead():
+        async for term in ringfence_server.aio_client().election("boss").lead(ttl=LONG_TTL):
+            async with term:
+                await await_a_cancelled_child()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(lead())
+    assert "the campaign for 'boss' has ended: CancelledError" in caplog.text

@@ -1,6 +1,7 @@
 package ringfence;
 
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.List;
@@ -68,8 +69,8 @@ public final class Campaign implements AutoCloseable {
         () -> {
           try {
             campaign(work);
-          } catch (Exception error) {
-            LOG.error("a campaign has ended", error);
+          } catch (Exception logged) {
+            // No caller waits for the exception. The log and lastError() have it.
           }
         };
     Thread thread = Calls.daemon("campaign", job);
@@ -91,16 +92,35 @@ public final class Campaign implements AutoCloseable {
       for (Lock term = win(limit); term != null; term = win(limit)) {
         var turn = new Turn(term);
         if (!serve(turn, work)) {
-          return;
+          break;
         }
         limit.atMost(pauses.after(turn.length, turn.loss == null)).sleep();
       }
-    } catch (Exception error) {
-      lastError = error;
-      throw error;
+      String cause = closing.isOver() ? "it was closed" : "its work has returned";
+      LOG.info("the campaign for {} has ended: {}", claimant.name(), cause);
+    } catch (Exception | Error thrown) {
+      lastError = asException(thrown);
+      logEnd(thrown);
+      throw thrown;
     } finally {
       ended.complete(null);
     }
+  }
+
+  private void logEnd(Throwable cause) {
+    boolean isClosed =
+        cause instanceof RingfenceException own
+            && own.kind() == Kind.CLOSED
+            && own.getCause() == null;
+    if (isClosed || isOwnInterrupt(cause)) {
+      LOG.info("the campaign for {} has ended: {}", claimant.name(), cause.toString());
+    } else {
+      LOG.error("the campaign for {} has ended: {}", claimant.name(), cause.toString(), cause);
+    }
+  }
+
+  private static Exception asException(Throwable thrown) {
+    return thrown instanceof Exception exception ? exception : new ExecutionException(thrown);
   }
 
   /** Reads the clock and sends no request, so it is right just after a long pause of the JVM. */
@@ -117,12 +137,13 @@ public final class Campaign implements AutoCloseable {
   }
 
   /**
-   * Returns the refusal that keeps the candidate out of the queue, or else the latest error that
-   * ended a term or the campaign. That error stays while the candidate leads again.
+   * Returns the outage or the refusal that keeps the candidate from leading, or else the latest
+   * error that ended a term or the campaign. That error stays while the candidate leads again. An
+   * {@link Error} of the work is the cause of an {@link ExecutionException}.
    */
   public Optional<Exception> lastError() {
-    Exception refusal = ended.isDone() ? null : claimant.refusal();
-    return Optional.ofNullable(refusal == null ? lastError : refusal);
+    Exception obstacle = state() == State.WAITING ? claimant.obstacle() : null;
+    return Optional.ofNullable(obstacle == null ? lastError : obstacle);
   }
 
   /**
@@ -158,15 +179,16 @@ public final class Campaign implements AutoCloseable {
     closing.add(handOver);
     try {
       turn.loss = turn.term.<E>run(term -> turn.run(work));
-    } catch (Exception error) {
+    } catch (Exception | Error thrown) {
+      Exception error = asException(thrown);
       if (closing.isOver() && turn.isStopNotice(error)) {
         return false;
       } else if (closing.isOver()) {
         // The JVM may exit as soon as close() returns, before the caller can report this.
-        LOG.warn("the leader of {} failed while it stopped", turn.term.name(), error);
-        throw error;
-      } else if (turn.wasCancelled || isInterrupt(error) || !goesOnAfter(error)) {
-        throw error;
+        LOG.warn("the leader of {} failed while it stopped", turn.term.name(), thrown);
+        throw thrown;
+      } else if (turn.wasCancelled || isOwnInterrupt(error) || !goesOnAfter(error)) {
+        throw thrown;
       }
       report(turn, error);
       return true;
@@ -227,15 +249,25 @@ public final class Campaign implements AutoCloseable {
                 .contains(own.kind()));
   }
 
-  /** Libraries wrap an interrupt in their own exceptions, and it still stops the service. */
-  private static boolean isInterrupt(Throwable error) {
+  /**
+   * Whether the error reports an interrupt of the campaign's own thread, which a library may have
+   * wrapped. After the work has used an NIO channel, the exception is the only evidence of that.
+   */
+  private static boolean isOwnInterrupt(Throwable error) {
     Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
     for (Throwable cause = error; cause != null && seen.add(cause); cause = cause.getCause()) {
-      if (cause instanceof InterruptedException) {
+      if (cause instanceof ExecutionException || cause instanceof CompletionException) {
+        return false; // Their causes come from other tasks.
+      } else if (cause instanceof InterruptedException && comesFromCampaign(cause)) {
         return true;
       }
     }
     return false;
+  }
+
+  private static boolean comesFromCampaign(Throwable error) {
+    return Arrays.stream(error.getStackTrace())
+        .anyMatch(frame -> frame.getClassName().equals(Campaign.class.getName()));
   }
 
   /** One term, and how its work ended. */
@@ -260,8 +292,8 @@ public final class Campaign implements AutoCloseable {
       working = this;
       try {
         work.run(term);
-      } catch (Exception thrown) {
-        error = thrown;
+      } catch (Exception | Error thrown) {
+        error = asException(thrown);
         wasCancelled = Interrupter.innermost().wasCancelled();
         throw thrown;
       } finally {
@@ -279,7 +311,7 @@ public final class Campaign implements AutoCloseable {
         return notice.isCleanStop;
       }
       return calls.open.isOver()
-          && (isInterrupt(thrown)
+          && (isOwnInterrupt(thrown)
               || thrown instanceof RingfenceException own && own.kind() == Kind.CLOSED);
     }
   }

@@ -58,6 +58,10 @@ final class Claimant {
     this.maxHold = maxHold;
   }
 
+  String name() {
+    return wanted.getName().toStringUtf8();
+  }
+
   /** Waits for a term, through all refusals but a final one. */
   Lock campaign(Limit limit, Lock.Use use) throws InterruptedException {
     while (true) {
@@ -76,8 +80,7 @@ final class Claimant {
   /** Logs why the candidate can't lead, unless the reason is the same as before. */
   void report(RuntimeException error) {
     if (refusal == null || !error.toString().equals(refusal.toString())) {
-      String name = wanted.getName().toStringUtf8();
-      LOG.warn("the candidate for {} can't lead, and keeps trying: {}", name, error.toString());
+      LOG.warn("the candidate for {} can't lead, and keeps trying: {}", name(), error.toString());
     }
     refusal = error;
   }
@@ -85,6 +88,14 @@ final class Claimant {
   /** Returns the last reported refusal, or null if the claim was queued since. */
   RuntimeException refusal() {
     return refusal;
+  }
+
+  /** Like {@link #refusal}, but also reports an outage. */
+  RuntimeException obstacle() {
+    String trouble = client.calls.router.trouble();
+    return trouble.isEmpty() || !client.calls.router.hasOutage()
+        ? refusal
+        : new RingfenceException(Kind.UNAVAILABLE, "the cluster is unavailable: " + trouble);
   }
 
   /**
@@ -127,7 +138,7 @@ final class Claimant {
     Lock lock = null;
     try {
       if (!claim.getOwner()) {
-        String name = wanted.getName().toStringUtf8();
+        String name = name();
         if (Interrupter.isUnder(client.calls, name)) {
           LOG.warn("work waits for its own lock {}, perhaps for ever; no lock is reentrant", name);
         }
@@ -141,8 +152,7 @@ final class Claimant {
         client.sessions.plan(session.nanosLeft());
         lock = new Lock(client, session, claim, history, use);
       } else {
-        String name = wanted.getName().toStringUtf8();
-        LOG.warn("a lease of {} ended before the grant of {} arrived", ttl, name);
+        LOG.warn("a lease of {} ended before the grant of {} arrived", ttl, name());
       }
     } catch (RingfenceException error) {
       boolean isExpected =

@@ -38,9 +38,9 @@ public final class Election {
   }
 
   /**
-   * Goes on after any exception of the work. The candidate logs it, resigns, and campaigns again
-   * after a pause that grows from 0.5 to 5 seconds. An interrupt or an {@link Error} still ends the
-   * campaign. A latch runs no work, and always goes on.
+   * Goes on after anything that the work throws. The candidate logs it, resigns, and campaigns
+   * again after a pause that grows from 0.5 to 5 seconds. An interrupt of the campaign's own thread
+   * still ends the campaign. A latch runs no work, and always goes on.
    */
   public Election keepGoing() {
     return keepGoingIf(error -> true);
@@ -48,7 +48,8 @@ public final class Election {
 
   /**
    * Like {@link #keepGoing}, but asks about each exception that would end the campaign. The
-   * candidate has resigned by then. If the answer is false, the campaign throws the exception.
+   * candidate has resigned by then. If the answer is false, the campaign throws the exception. An
+   * {@link Error} arrives as the cause of an {@link java.util.concurrent.ExecutionException}.
    */
   public Election keepGoingIf(Predicate<? super Exception> decide) {
     return new Election(calls, name, request, Objects.requireNonNull(decide, "decide"));

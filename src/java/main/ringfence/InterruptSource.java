@@ -13,8 +13,8 @@ import java.util.concurrent.atomic.AtomicLong;
  * blocks on an NIO channel; the flag is then the only evidence.
  */
 final class InterruptSource extends AbstractSelector {
+  private final Thread owner = Thread.currentThread();
   private volatile Thread sender;
-  private volatile boolean wasReported;
   private volatile boolean hasForeign;
   private final AtomicLong foreignReports = new AtomicLong();
 
@@ -27,9 +27,7 @@ final class InterruptSource extends AbstractSelector {
 
   /** Only the thread itself may call this and {@link #stopListening}. */
   synchronized void listen() {
-    sender = Thread.currentThread();
     begin();
-    sender = null;
   }
 
   /** Counts the program's interrupts. Only the thread itself may call this. */
@@ -47,7 +45,6 @@ final class InterruptSource extends AbstractSelector {
       hasForeign = true;
     }
     isSent = true;
-    wasReported = thread == Thread.currentThread();
     sender = Thread.currentThread();
     thread.interrupt();
     sender = null;
@@ -56,10 +53,8 @@ final class InterruptSource extends AbstractSelector {
   /** Clears this thread's flag and returns true, unless the program has interrupted it too. */
   boolean takeBack(boolean hasThrown) {
     isSent = false;
-    // One interrupt gives either an InterruptedException or a flag, so both together mean two.
-    if (Thread.interrupted() && hasThrown && !wasReported) {
-      hasForeign = true;
-    }
+    // A flag beside an InterruptedException is no second interrupt: most code restores the flag.
+    Thread.interrupted();
     if (hasForeign && !hasThrown) {
       Thread.currentThread().interrupt();
     }
@@ -69,9 +64,8 @@ final class InterruptSource extends AbstractSelector {
   /** The JVM calls this in the thread that interrupts. */
   @Override
   public Selector wakeup() {
-    if (sender == Thread.currentThread()) {
-      wasReported = true;
-    } else {
+    // Newer JVMs also report it when the thread restores its own flag.
+    if (Thread.currentThread() != sender && Thread.currentThread() != owner) {
       hasForeign = true;
       foreignReports.incrementAndGet();
     }

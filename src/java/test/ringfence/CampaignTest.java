@@ -8,11 +8,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.io.PrintStream;
+import java.nio.channels.Selector;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -158,6 +161,92 @@ class CampaignTest {
           throw new IOException(new InterruptedException());
         };
     assertThrows(IOException.class, () -> boss(client).keepGoing().lead("me", work));
+  }
+
+  /** The JVM then no longer tells the library who interrupts this thread. */
+  private static void useNio() throws IOException {
+    try (var selector = Selector.open()) {
+      selector.select(1);
+    }
+  }
+
+  private static ExecutionException failureOfInterruptedWorker() {
+    var batch =
+        new FutureTask<>(
+            () -> {
+              Thread.sleep(LONG.toMillis());
+              return null;
+            });
+    Thread worker = Calls.daemon("test", batch);
+    worker.start();
+    worker.interrupt();
+    return assertThrows(ExecutionException.class, batch::get);
+  }
+
+  @Test
+  void interruptedWorkerEndsOnlyTheTerm(Ringfence client) throws Exception {
+    var terms = new AtomicInteger();
+    Work<Exception> work =
+        term -> {
+          int number = terms.incrementAndGet();
+          if (number == 1) {
+            throw new IOException(failureOfInterruptedWorker().getCause());
+          } else if (number == 2) {
+            throw (InterruptedException) failureOfInterruptedWorker().getCause();
+          }
+        };
+    boss(client).keepGoing().lead("me", work);
+    assertEquals(3, terms.get());
+  }
+
+  @Test
+  void restoredInterruptOfNestedLockEndsOnlyTheTerm(Ringfence client) throws Exception {
+    var terms = new AtomicInteger();
+    Work<IOException> job =
+        lock -> {
+          useNio();
+          Calls.daemon("test", lock::revoke).start();
+          try {
+            Thread.sleep(LONG.toMillis());
+          } catch (InterruptedException interrupt) {
+            Thread.currentThread().interrupt();
+            throw interrupt;
+          }
+        };
+    Work<IOException> work =
+        term -> {
+          if (terms.incrementAndGet() == 1) {
+            client.lock("job").withTtl(LONG).run(job);
+          }
+        };
+    boss(client).keepGoing().lead("me", work);
+    assertEquals(2, terms.get());
+  }
+
+  @Test
+  void ownInterruptAfterNioEndsCampaignThatKeepsGoing(Ringfence client) {
+    var ends = new AtomicInteger();
+    onLog("the campaign for boss has ended: java.lang.InterruptedException", ends::incrementAndGet);
+    Work<IOException> work =
+        term -> {
+          useNio();
+          Calls.daemon("test", Thread.currentThread()::interrupt).start();
+          Thread.sleep(LONG.toMillis());
+        };
+    assertThrows(InterruptedException.class, () -> boss(client).keepGoing().lead("me", work));
+    assertEquals(1, ends.get());
+  }
+
+  @Test
+  void errorThatEndsCampaignIsItsLastError(Ringfence client) {
+    var failure = new StackOverflowError("a test");
+    Campaign campaign = boss(client).campaign("me");
+    Work<RuntimeException> work =
+        term -> {
+          throw failure;
+        };
+    assertSame(failure, assertThrows(StackOverflowError.class, () -> campaign.run(work)));
+    assertSame(failure, campaign.lastError().orElseThrow().getCause());
   }
 
   @Test

@@ -113,12 +113,12 @@ class Hold(BaseHold):
             await self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        is_cancelled = task is not None and task.cancelling() > self._cancellations_before
-        if loss is None and not self._absorb(error, is_cancelled):
+        self._was_cancelled = task is not None and task.cancelling() > self._cancellations_before
+        if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error, ours)
         has_swallowed = error is None and self._cancellation is not None
-        if is_cancelled and (isinstance(error, Exception) or has_swallowed):
+        if self._was_cancelled and (isinstance(error, Exception) or has_swallowed):
             # An error has replaced the program's own cancellation, as in a `finally`, or the block
             # has swallowed it together with ours.
             raise asyncio.CancelledError from error

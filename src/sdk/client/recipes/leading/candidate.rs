@@ -43,15 +43,8 @@ pub struct Candidate {
 impl Candidate {
     pub(super) fn new(lock: Lock) -> Self {
         let shutdown = pending().boxed().shared();
-        Self {
-            lock,
-            yield_after: None,
-            grace: None,
-            interrupts: true,
-            keeps_going: false,
-            shutdown,
-            reporter: Reporter::default(),
-        }
+        let reporter = Reporter::new(String::from_utf8_lossy(&lock.request().label()).into_owned());
+        Self { lock, yield_after: None, grace: None, interrupts: true, keeps_going: false, shutdown, reporter }
     }
 
     /// The value that observers see while this candidate leads, such as its address. At most 64
@@ -214,12 +207,8 @@ impl Candidate {
         let ended = self.campaign(work, keeps_going).await;
         let request = self.lock.request();
         match &ended {
-            Ok(()) => self.reporter.end("the campaign was shut down"),
-            Err(error) => {
-                let error = error.with_causes();
-                self.reporter.end(&error);
-                tracing::error!(election = ?String::from_utf8_lossy(&request.label()), %error, "the campaign has ended");
-            }
+            Ok(()) => self.reporter.stop("the campaign was shut down"),
+            Err(error) => self.reporter.fail(&error.with_causes()),
         }
         let deadline = request.client.out_of_time().saturating_duration_since(Instant::now());
         let _ = timeout(deadline, request.client.flush()).await;

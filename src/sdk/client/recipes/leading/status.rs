@@ -44,6 +44,7 @@ pub struct CampaignStatus(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
+    election: String,
     joining: Joining,
     work: Mutex<Option<Work>>,
     last_error: Mutex<Option<String>>,
@@ -169,10 +170,14 @@ impl CampaignChanges {
 }
 
 /// The campaign's own side of its status. Dropping it reports the end.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Reporter(Arc<Shared>);
 
 impl Reporter {
+    pub(super) fn new(election: String) -> Self {
+        Self(Arc::new(Shared { election, ..Shared::default() }))
+    }
+
     pub(super) fn status(&self) -> CampaignStatus {
         CampaignStatus(self.0.clone())
     }
@@ -209,15 +214,29 @@ impl Reporter {
         *self.0.last_error.lock() = Some(text.to_owned());
     }
 
-    /// Reports the end. The first cause stays.
-    pub(super) fn end(&self, cause: &str) {
-        self.0.end.get_or_init(|| cause.to_owned());
+    /// Reports that the application has ended the campaign.
+    pub(super) fn stop(&self, cause: &str) {
+        if self.end(cause) {
+            tracing::info!(election = ?self.0.election, cause, "the campaign has ended");
+        }
+    }
+
+    pub(super) fn fail(&self, error: &str) {
+        if self.end(error) {
+            tracing::error!(election = ?self.0.election, %error, "the campaign has ended");
+        }
+    }
+
+    /// Returns false if the campaign had ended before. The first cause stays.
+    fn end(&self, cause: &str) -> bool {
+        let is_first = self.0.end.set(cause.to_owned()).is_ok();
         self.set_term(None);
+        is_first
     }
 }
 
 impl Drop for Reporter {
     fn drop(&mut self) {
-        self.end("the campaign was dropped");
+        self.stop("the campaign was dropped");
     }
 }
