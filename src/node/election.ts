@@ -125,9 +125,9 @@ export class Election {
     }
     // These are null unless an error has ended the last term.
     let failures: string[] | null = null;
-    const campaign = new Campaign(this.name);
+    const campaign = new Campaign(this.name, options);
     try {
-      for await (const term of this.terms(options, () => failures !== null)) {
+      for await (const term of this.terms(campaign, options, () => failures !== null)) {
         const earlier: string[] = failures ?? [];
         failures = null;
         try {
@@ -136,6 +136,7 @@ export class Election {
           // No later term would make up for a last save that has failed.
           if (options.signal?.aborted && !isAbort(error, term)) throw error;
           if (!isOver(error, term)) {
+            campaign.lastError = error;
             failures = await absorb(campaign, error, earlier, keepGoing);
           } else if (!isExpected(error, term)) {
             campaign.warn(`an error ended a term that was over, of ${campaign.label}: ${error}`);
@@ -155,9 +156,9 @@ export class Election {
    * The candidate resigns at the end of each round, and campaigns again through any outage.
    */
   async *lead(options: LeadOptions = {}): AsyncGenerator<Term, void> {
-    const campaign = new Campaign(this.name);
+    const campaign = new Campaign(this.name, checked(options));
     try {
-      yield* this.terms(options, () => false);
+      yield* this.terms(campaign, options, () => false);
     } catch (error) {
       campaign.fail(error);
       throw error;
@@ -167,15 +168,19 @@ export class Election {
   }
 
   /** `hasFailed` tells whether an error ended the last term. The engine then pauses longer. */
-  private async *terms(options: LeadOptions, hasFailed: () => boolean): AsyncGenerator<Term, void> {
-    const { signal, ...rest } = checked(options);
-    const args = { ...rest, on: this.on, name: this.name };
-    let earlier: Handle | null = null;
+  private async *terms(
+    campaign: Campaign,
+    options: LeadOptions,
+    hasFailed: () => boolean,
+  ): AsyncGenerator<Term, void> {
+    const { signal, ...rest } = options;
+    delete rest.status;
+    const args = { ...rest, on: this.on, name: this.name, candidacy: campaign.candidacy };
     for (;;) {
-      const request: object = { ...args, earlier, hasFailed: hasFailed() };
+      const request: object = { ...args, earlier: campaign.term, hasFailed: hasFailed() };
       const grant = await callUntil<Grant>("campaign", request, signal);
       if (grant === null) return;
-      earlier = grant.handle;
+      campaign.term = grant.handle;
       const term = new Term(grant, this.on, signal);
       entryOf(term).inBlock = true;
       try {
@@ -183,6 +188,7 @@ export class Election {
       } finally {
         await term.release().catch((error: unknown) => {
           if (!(error instanceof LockLostError)) throw error;
+          campaign.lastError = error;
         });
       }
     }

@@ -3,6 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 
+export { CampaignStatus, type CampaignState } from "./campaign";
 export { Client, type Holder, type LockDecorator } from "./client";
 export type { LockName } from "./decorator";
 export type { Election, Leader, Term } from "./election";

@@ -1,5 +1,7 @@
 // The arguments of calls. All times are milliseconds. The engine checks each option.
 
+import type { CampaignStatus } from "./campaign";
+
 /** A key, value or name. A string is encoded as UTF-8. */
 export type Data = string | Uint8Array;
 
@@ -64,6 +66,8 @@ export interface LeadOptions extends LeaseOptions {
   value?: Data;
   /** Ends the campaign, and aborts the signal of the present term. */
   signal?: AbortSignal;
+  /** Shows the campaign to a health check. */
+  status?: CampaignStatus;
 }
 
 export interface WhileLeadingOptions extends LeadOptions {

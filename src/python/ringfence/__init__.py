@@ -6,6 +6,7 @@
 `ringfence.aio` has the same names for asyncio.
 """
 
+from ._campaign import CampaignStatus
 from ._client import Client, Election, Session
 from ._kv import Kv, Stream
 from ._locks import Lock, Locks, Term
@@ -44,6 +45,7 @@ from .txn import (
 __version__ = VERSION
 
 __all__ = [
+    "CampaignStatus",
     "Change",
     "Client",
     "CompactedError",

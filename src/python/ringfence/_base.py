@@ -366,6 +366,8 @@ class BaseTerm(BaseLock):
     # The error that the block has passed on to the program, unless that was the program's stop.
     _failure: BaseException | None = None
     _keep_going: KeepGoing = False
+    # Tells the campaign's status of the error that has ended this term.
+    _note_error: Callable[[BaseException], object] | None = None
 
     def _keeping_going(self, keep_going: KeepGoing) -> Self:
         # An exception's class is callable too, and would say yes to every error.
@@ -393,6 +395,8 @@ class BaseTerm(BaseLock):
         if error is None or not all(map(self._is_failure, _leaves(error))):
             return False
         self._has_failed = True
+        if self._note_error:
+            self._note_error(error)
         name = self._arguments["name"]
         if all(map(_is_outage_or_loss, _leaves(error))):
             self._failures = frozenset(map(str, _leaves(error)))
@@ -418,6 +422,8 @@ class BaseTerm(BaseLock):
         return bool(answer)
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
+        if self._note_error and loss.code != HANDED_OVER:
+            self._note_error(loss)
         if ours or error is None:
             return ours
         errors = [one for one in _leaves(error) if not isinstance(one, LockLostError | Interrupted)]

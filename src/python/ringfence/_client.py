@@ -16,7 +16,7 @@ from ._base import (
     listed,
     takes_lock,
 )
-from ._campaign import Campaign
+from ._campaign import Campaign, CampaignStatus
 from ._engine import run, wait
 from ._hold import Hold
 from ._kv import Kv, Stream
@@ -96,6 +96,7 @@ class Election:
         interrupt: bool = True,
         on_lost: OnLost | None = None,
         keep_going: KeepGoing = False,
+        status: CampaignStatus | None = None,
     ) -> Generator[Term, None, None]:
         """Yields a term whenever this candidate leads, until the client is closed.
 
@@ -104,13 +105,14 @@ class Election:
         leads next. A term ends once a candidate with a higher one has waited for `yield_after`.
         With `keep_going`, any error in a term's block is logged, and ends only the term, unless it
         is an exit or the cancellation of the campaign's own task. A function decides that for each
-        error that would end the campaign. The other arguments are those of `Client.lock`.
+        error that would end the campaign. `status` shows the campaign to a health check. The other
+        arguments are those of `Client.lock`.
         """
         options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
         options |= dict(priority=priority, yield_after=yield_after)
         term = Term("campaign", self._target, on_lost, interrupt, **options)
         term._keeping_going(keep_going)
-        with Campaign(self._name) as campaign:
+        with Campaign(self._name, status) as campaign:
             while True:
                 campaign.follow(term)
                 try:

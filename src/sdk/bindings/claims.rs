@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     arguments::Arguments,
+    candidacy::Candidacy,
     connection::{Connection, null_if_closed},
     failure::{Failure, Result},
     hold::Hold,
@@ -144,6 +145,8 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
         let yield_after = arguments.optional(arguments.spelt("yield_after", "yieldAfter"), Arguments::duration)?;
         let earlier = arguments.optional("earlier", Arguments::handle)?;
         let has_failed = arguments.flag(arguments.spelt("has_failed", "hasFailed"))?;
+        let candidacy = arguments.optional("candidacy", Arguments::handle)?;
+        let candidacy = candidacy.map(|handle| handle.require::<Candidacy>()).transpose()?.unwrap_or_default();
         arguments.finish()?;
         let has_led = earlier.is_some();
         let mut pace = Pace::default();
@@ -153,11 +156,13 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
                 (pause, pace) = earlier.require::<Hold>()?.pause_after(&String::from_utf8_lossy(&name), has_failed);
                 sleep(pause).await;
             }
-            Ok(Box::new(lock.next_term(has_led).await?))
+            Ok(Box::new(candidacy.joining.next_term(&lock, has_led).await?))
         };
         let guard = connection.while_open(term).await?;
         let purpose = yield_after.map_or(Purpose::Plain, Purpose::YieldsAfter);
-        Result::Ok(Hold::start_paced(connection, None, Owned::Lock(guard, purpose), pace))
+        let term = Hold::start_paced(connection, None, Owned::Lock(guard, purpose), pace);
+        *candidacy.term.lock() = Arc::downgrade(&term);
+        Result::Ok(term.grant())
     };
     elected.await.or_else(null_if_closed)
 }

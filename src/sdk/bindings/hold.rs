@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_client::{Claim, Error, LockMode, Pace, Session, TermEnd};
+use ringfence_client::{Claim, Error, LockMode, Pace, Session, SessionId, TermEnd};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -37,6 +37,8 @@ pub struct Hold {
     proclaiming: tokio::sync::Mutex<()>,
     /// Used only if this hold is a term. It passes from each term of a candidate to the next.
     pace: Pace,
+    session_id: SessionId,
+    ttl: Duration,
     granted: Instant,
     given_up: OnceLock<Instant>,
 }
@@ -45,11 +47,11 @@ impl Hold {
     /// Spawns the keeper task, and returns the hold's description for the package. `parent` is the
     /// session that the caller supplied for a lock, if any.
     pub fn start(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned) -> Value {
-        Self::start_paced(connection, parent, owned, Pace::default())
+        Self::start_paced(connection, parent, owned, Pace::default()).grant()
     }
 
     /// Like [`Hold::start`], for a candidate's term.
-    pub fn start_paced(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned, pace: Pace) -> Value {
+    pub fn start_paced(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned, pace: Pace) -> Arc<Self> {
         let session = owned.session().clone();
         let (claims, subject) = match &owned {
             Owned::Session(_) => {
@@ -66,20 +68,22 @@ impl Hold {
         };
         let (end, work) = (watch::Sender::new(None), watch::Sender::new(Work::Idle));
         let (is_handing_over, is_given_up) = (watch::Sender::new(false), watch::Sender::new(false));
-        let state = State { end, work, is_handing_over, is_given_up, is_seen: Arc::default(), subject };
+        let (ended_at, is_seen) = Default::default();
+        let state = State { end, ended_at, work, is_handing_over, is_given_up, is_seen, subject };
         let (report, released) = watch::channel(None);
         let mut endings = vec![(connection.scope.join(), CLIENT_CLOSED)];
         endings.extend(parent.map(|parent| (parent.scope.join(), SESSION_ENDED)));
         if parent.is_some_and(|parent| parent.check().is_err()) {
             state.end(End::Lost(SESSION_ENDED));
         }
-        let id = session.id();
+        let session_id = session.id();
+        let ttl = session.ttl();
         let lock = if let Owned::Lock(guard, _) = &owned { Some(guard.handle()) } else { None };
         let handles = Arc::new(Mutex::new(Some((session, lock))));
         let scope = Arc::<Scope>::default();
         let keeper = Keeper { state: state.clone(), handles: handles.clone(), scope: scope.clone(), endings, report };
         tokio::spawn(keeper.keep(owned));
-        let hold = Self {
+        Arc::new(Self {
             connection,
             handles,
             scope,
@@ -88,16 +92,34 @@ impl Hold {
             released,
             proclaiming: Default::default(),
             pace,
+            session_id,
+            ttl,
             granted: Instant::now(),
             given_up: OnceLock::new(),
-        };
+        })
+    }
+
+    /// Describes the hold for the package.
+    pub fn grant(self: Arc<Self>) -> Value {
         Value::map([
-            ("token", hold.claims.first().map_or(0, |claim| claim.token).into()),
-            ("claims", Value::List(hold.claims.iter().map(describe).collect())),
-            ("subject", hold.state.subject.message.clone().into()),
-            ("session", Value::session(id)),
-            ("handle", Value::handle(Arc::new(hold))),
+            ("token", self.claims.first().map_or(0, |claim| claim.token).into()),
+            ("claims", Value::List(self.claims.iter().map(describe).collect())),
+            ("subject", self.state.subject.message.clone().into()),
+            ("session", Value::session(self.session_id)),
+            ("handle", Value::handle(self)),
         ])
+    }
+
+    /// The state of the campaign whose term this is. Unlike [`Hold::check`], this doesn't show that
+    /// the program has seen the grant.
+    pub fn campaign_state(&self) -> &'static str {
+        let is_valid = self.handles.lock().as_ref().is_some_and(|(session, _)| session.is_valid());
+        match self.state.ended_at.get() {
+            _ if *self.state.is_given_up.borrow() => "waiting",
+            None if is_valid && self.state.may_go_on().is_ok() => "leading",
+            Some(ended_at) if ended_at.elapsed() >= self.ttl => "hung",
+            _ => "stopping",
+        }
     }
 
     pub fn handles(&self) -> Result<Handles> {

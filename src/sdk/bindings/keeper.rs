@@ -9,10 +9,10 @@ use std::{
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures::{FutureExt as _, future::select_all};
@@ -91,6 +91,7 @@ pub enum End {
 #[derive(Clone)]
 pub struct State {
     pub end: watch::Sender<Option<End>>,
+    pub ended_at: Arc<OnceLock<Instant>>,
     pub work: watch::Sender<Work>,
     /// The work must stop for a better candidate. Until it has, it still leads and can write.
     pub is_handing_over: watch::Sender<bool>,
@@ -105,6 +106,7 @@ pub struct State {
 
 impl State {
     pub fn end(&self, end: End) -> End {
+        self.ended_at.get_or_init(Instant::now);
         let mut first = end;
         self.end.send_modify(|known| first = *known.get_or_insert(end));
         first

@@ -28,11 +28,13 @@
 //! | `value`, `arguments`, `failure` | define values, check arguments, and define errors |
 //! | `connection`, `claims`, `scope` | create and close clients, and wait for locks |
 //! | `hold`, `keeper`, `fence` | represent a held lock, release it, and build fenced SQL |
+//! | `candidacy` | reports a campaign's status |
 //! | `keys`, `transaction`, `sweep` | read and write keys; deletions skip claims |
 //! | `streams`, `view`, `holders` | follow changes, mirror a prefix, and list a lock's holders |
 //! | `process`, `log` | guard against `fork()`, and forward the client's warnings |
 
 mod arguments;
+mod candidacy;
 mod claims;
 mod connection;
 mod engine;

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 
 use crate::{
     arguments::Arguments,
-    claims,
+    candidacy, claims,
     connection::{self, Connections},
     failure::Result,
     fence, hold, holders, keys,
@@ -41,6 +41,9 @@ pub fn start(context: Arc<Context>, operation: &str, arguments: Arguments) -> Bo
         "lock" => claims::lock(arguments).boxed(),
         "lock_all" => claims::lock_all(arguments).boxed(),
         "campaign" => claims::campaign(arguments).boxed(),
+        "candidacy" => async { Ok(candidacy::open()) }.boxed(),
+        "campaign_state" => async move { candidacy::state(arguments) }.boxed(),
+        "obstacle" => async move { candidacy::obstacle(arguments) }.boxed(),
         "once" => claims::once(arguments).boxed(),
         "proclaim" => hold::proclaim(arguments).boxed(),
         "sleep" => hold::sleep(arguments).boxed(),

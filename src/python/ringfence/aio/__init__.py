@@ -1,5 +1,6 @@
 """The names of `ringfence` for asyncio, with `async with`, `async for` and `await`."""
 
+from .._campaign import CampaignStatus
 from .._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
 from ..errors import (
     CompactedError,
@@ -35,6 +36,7 @@ from ._locks import Lock, Locks, Term
 from ._view import View
 
 __all__ = [
+    "CampaignStatus",
     "Change",
     "Client",
     "CompactedError",

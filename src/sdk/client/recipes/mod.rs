@@ -16,8 +16,8 @@ mod request;
 
 pub use held::{FencedKv, HeldLock, LOSS_LOG_TARGET, LockGuard};
 pub use leading::{
-    CampaignChanges, CampaignError, CampaignState, CampaignStatus, Candidate, Election, LatchBuilder, LatchChanges,
-    LatchState, LeaderLatch, Observer, Pace, Term, TermEnd, WorkError,
+    CampaignChanges, CampaignError, CampaignState, CampaignStatus, Candidate, Election, Joining, LatchBuilder,
+    LatchChanges, LatchState, LeaderLatch, Observer, Pace, Term, TermEnd, WorkError,
 };
 pub use lock::{Lock, PendingLock};
 pub use once::{FinishedRun, Once, OnceRun, OnceTurn};

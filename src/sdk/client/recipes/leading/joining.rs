@@ -16,15 +16,23 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// A candidate logs one kind of obstacle at most this often.
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
-/// The progress of a candidate's wait, which other tasks can read.
+/// The progress of a candidate's wait, which other tasks can read. Public only for the packages of
+/// other languages, which run the work themselves.
+#[doc(hidden)]
 #[derive(Debug, Default)]
-pub(super) struct Joining {
+pub struct Joining {
     obstacle: Mutex<Option<Error>>,
 }
 
 impl Joining {
-    pub(super) fn obstacle(&self) -> Option<Error> {
+    /// The error that keeps the candidate out of the queue.
+    pub fn obstacle(&self) -> Option<Error> {
         self.obstacle.lock().clone()
+    }
+
+    /// Waits for one term.
+    pub async fn next_term(&self, lock: &Lock, has_led: bool) -> Result<LockGuard> {
+        self.elected(lock, has_led, drop).await
     }
 
     /// Waits for the next term. Fails only with [a mistake](Error::ends_campaign). `opened` gets
@@ -87,6 +95,6 @@ impl Lock {
     /// Waits for one term. Only for the packages of other languages, which run the work themselves.
     #[doc(hidden)]
     pub async fn next_term(self, has_led: bool) -> Result<LockGuard> {
-        Joining::default().elected(&self, has_led, drop).await
+        Joining::default().next_term(&self, has_led).await
     }
 }

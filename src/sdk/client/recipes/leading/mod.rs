@@ -14,6 +14,7 @@ mod term;
 pub use candidate::Candidate;
 pub use election::{Election, Observer};
 pub use failures::{CampaignError, WorkError};
+pub use joining::Joining;
 pub use latch::{LatchBuilder, LatchChanges, LatchState, LeaderLatch};
 pub use pace::{Pace, TermEnd};
 pub use status::{CampaignChanges, CampaignState, CampaignStatus};

@@ -54,6 +54,7 @@ fn spawned_calls() -> Vec<&'static str> {
             delete_with(any()), txn(any()), apply(any());
         HeldLock => lost(), stopping(), sleep(any()), while_held(async { text }), outranked(any()),
             fence_with(|sql| any::<&tokio_postgres::Client>().batch_execute(sql), any());
+        Joining => next_term(&any(), true);
         Kv => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
             delete_with(any()), txn(any()), compact(1), advance(1), history(text, 1);
         LatchChanges => next();
