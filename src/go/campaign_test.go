@@ -141,3 +141,22 @@ func TestAPanicEndsOnlyTheTermUnlessTheProgramDecidesOtherwise(t *testing.T) {
 		panic(terms)
 	}, long, once, ringfence.WithStatus(&status))
 }
+
+func TestAbandonedProclamationsKeepTheirOrder(t *testing.T) {
+	ctx, server := t.Context(), ringfencetest.Start(t)
+	client := server.Client()
+	term := must(client.Lock(ctx, "boss", long))
+	defer term.Release()
+	server.Outage(func() {
+		for range 20 {
+			short, cancel := context.WithTimeout(ctx, time.Millisecond)
+			is(t, term.Proclaim(short, "early"), context.DeadlineExceeded)
+			cancel()
+		}
+	})
+	is(t, term.Proclaim(ctx, "last"), nil)
+	equal(t, must(client.Holders(ctx, "boss"))[0].Value, "last")
+	server.Lose("boss")
+	is(t, term.Proclaim(ctx, "late"), ringfence.ErrLockLost)
+	is(t, term.Sleep(ctx, time.Hour), ringfence.ErrLockLost)
+}

@@ -2,6 +2,8 @@ package ringfence
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 
 	pb "ringfence/ringfencepb"
@@ -72,6 +74,48 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 			yield(nil, err)
 		}
 	}
+}
+
+// Proclaim changes the value that observers see for this term. It waits out an outage while the
+// lease lasts. Values take effect in the order of the calls, even if ctx ends first; the error is
+// then [ErrUnknownOutcome].
+func (l *Lock) Proclaim(ctx context.Context, value string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	ended, result := make(chan struct{}), make(chan error, 1)
+	earlier := l.proclaiming.Swap(&ended)
+	go func() {
+		defer close(ended)
+		if earlier != nil {
+			<-*earlier
+		}
+		result <- l.proclaim(value)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		unknown := fmt.Errorf("%w: %v", ErrUnknownOutcome, context.Cause(ctx))
+		return withCallersError(ctx, errors.Join(unknown, l.checkWritable()))
+	}
+}
+
+func (l *Lock) proclaim(value string) error {
+	ctx, cancel := l.KV().request(context.Background())
+	defer cancel()
+	id, finish, err := l.claim.session.nextSequence(ctx)
+	if err != nil {
+		return err
+	}
+	defer finish()
+	request := &pb.ElectionProclaimOnceRequest{Name: []byte(l.Name()), RequestId: id, Token: l.Token(), Value: []byte(value)}
+	err = l.claim.client.call(ctx, pb.Election_ProclaimOnce_FullMethodName, request, &pb.ElectionProclaimResponse{})
+	if isSessionGone(err) || refusal(err).Reason == "TOKEN_STALE" {
+		l.revoke()
+		return l.checkWritable()
+	}
+	return err
 }
 
 func leaderOf(claim *pb.Claim) *Leader {

@@ -1,10 +1,13 @@
 package ringfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 var errRevoked = errors.New("it was released by force, or the cluster no longer has it")
@@ -20,6 +23,8 @@ type Lock struct {
 	watched bookmark
 	// unhook makes the client forget the lock.
 	unhook func() bool
+	// This channel is closed when the newest call of Proclaim has ended.
+	proclaiming atomic.Pointer[chan struct{}]
 
 	once     sync.Once
 	released <-chan closing
@@ -107,6 +112,15 @@ func (l *Lock) Err() error {
 		l.stop(l.lost(ErrClosed))
 	}
 	return context.Cause(l.ctx)
+}
+
+// Sleep pauses the work. It returns the error of [Lock.Err] or the cause of ctx as soon as there
+// is one.
+func (l *Lock) Sleep(ctx context.Context, duration time.Duration) error {
+	limited, cancel := either(ctx, l.ctx)
+	defer cancel()
+	sleep(limited, duration)
+	return cmp.Or(l.Err(), context.Cause(ctx))
 }
 
 // checkWritable is like Err, but returns nil while a closing client still has the claim.

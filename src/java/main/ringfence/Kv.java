@@ -142,7 +142,8 @@ public final class Kv {
     while (true) {
       try {
         Session session = fence == null ? client.sessions.writer(limit) : fence.session;
-        TxnResponse answer = session.write(client.calls, limit, txn);
+        TxnResponse answer =
+            session.write(client.calls, limit, Rpc.TXN, id -> txn.setRequestId(id).build());
         if (fence != null && !answer.getSucceeded()) {
           fence.revoke();
           fence.check();

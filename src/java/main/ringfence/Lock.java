@@ -2,6 +2,7 @@ package ringfence;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -31,6 +32,7 @@ public final class Lock implements AutoCloseable {
 
   private final Ringfence client;
   private final Use use;
+  private final Proclaimer proclaimer;
   private final Runnable onClientClose = this::clientCloses;
   private final AtomicBoolean isFinished = new AtomicBoolean();
   private final AtomicBoolean isClosed = new AtomicBoolean();
@@ -42,6 +44,7 @@ public final class Lock implements AutoCloseable {
     this.claim = claim;
     watched = new Monitor.Bookmark(history, claim.getToken() + 1);
     this.use = use;
+    proclaimer = new Proclaimer(client, this);
     session.token = claim.getToken();
     session.ending.add(() -> ending.end(session.ending.cause()));
     client.monitor(this);
@@ -71,6 +74,33 @@ public final class Lock implements AutoCloseable {
     if (!isHeld()) {
       throw loss();
     }
+  }
+
+  /**
+   * Pauses the work. Unlike {@link Thread#sleep}, this also ends at a clean stop.
+   *
+   * @throws LockLostException as soon as {@link #isHeld} turns false
+   */
+  public void sleep(Duration time) throws InterruptedException {
+    Objects.requireNonNull(time, "time");
+    check();
+    Limit.of(time, ending).sleep();
+    check();
+  }
+
+  /** Like {@link #sleep(Duration)}, without a limit. */
+  public void sleep() throws InterruptedException {
+    sleep(Limit.FOREVER);
+  }
+
+  /**
+   * Changes the value that observers see for this term. It waits out an outage while the lease
+   * lasts. Values take effect in the order of the calls, even if a call is interrupted.
+   *
+   * @throws LockLostException once the term is lost
+   */
+  public void proclaim(String value) throws InterruptedException {
+    proclaimer.proclaim(value);
   }
 
   /** Calls the listener on another thread if the lock is lost, or has been. */

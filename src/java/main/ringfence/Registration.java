@@ -51,7 +51,8 @@ public final class Registration implements AutoCloseable {
     Session unused = next;
     try {
       var bound = TxnOp.newBuilder().setPut(put.toBuilder().setSessionId(next.id));
-      next.write(client.calls, limit, TxnRequest.newBuilder().addThen(bound));
+      var txn = TxnRequest.newBuilder().addThen(bound);
+      next.write(client.calls, limit, Rpc.TXN, id -> txn.setRequestId(id).build());
       unused = session;
       session = next;
     } finally {

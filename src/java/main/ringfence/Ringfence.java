@@ -16,6 +16,7 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.KvOuterClass.PutRequest;
+import ringfence.v1.LockOuterClass.LockDescribeRequest;
 import ringfence.v1.SessionOuterClass.SessionClaim;
 import ringfence.v1.WatchOuterClass.WatchCreate;
 
@@ -80,6 +81,13 @@ public final class Ringfence implements AutoCloseable {
   public LockRequest lock(String name) {
     var claim = SessionClaim.newBuilder().setName(Kv.bytes(name, "name")).build();
     return new LockRequest(this, claim, TTL, Limit.FOREVER);
+  }
+
+  /** Returns the holders of a lock, oldest first and 1000 at most. A free lock has none. */
+  public List<Holder> holders(String name) throws InterruptedException {
+    var request = LockDescribeRequest.newBuilder().setName(Kv.bytes(name, "name")).build();
+    var owners = calls.call(calls.request(), Rpc.DESCRIBE, request).getOwnersList();
+    return owners.stream().map(Holder::of).toList();
   }
 
   /** Returns the election of this name. Elections and locks share their names. */

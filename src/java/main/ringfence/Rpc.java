@@ -19,6 +19,8 @@ import ringfence.v1.ElectionGrpc;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderRequest;
 import ringfence.v1.ElectionOuterClass.ElectionLeaderResponse;
 import ringfence.v1.ElectionOuterClass.ElectionObserveRequest;
+import ringfence.v1.ElectionOuterClass.ElectionProclaimOnceRequest;
+import ringfence.v1.ElectionOuterClass.ElectionProclaimResponse;
 import ringfence.v1.KvGrpc;
 import ringfence.v1.KvOuterClass.RangeRequest;
 import ringfence.v1.KvOuterClass.RangeResponse;
@@ -62,6 +64,8 @@ record Rpc<Q, A>(MethodDescriptor<Q, A> method, Function<A, ResponseHeader> head
       new Rpc<>(ElectionGrpc.getLeaderMethod(), ElectionLeaderResponse::getHeader);
   static final Rpc<ElectionObserveRequest, ElectionLeaderResponse> OBSERVE =
       new Rpc<>(ElectionGrpc.getObserveMethod(), ElectionLeaderResponse::getHeader);
+  static final Rpc<ElectionProclaimOnceRequest, ElectionProclaimResponse> PROCLAIM =
+      new Rpc<>(ElectionGrpc.getProclaimOnceMethod(), ElectionProclaimResponse::getHeader);
   static final Rpc<RangeRequest, RangeResponse> RANGE =
       new Rpc<>(KvGrpc.getRangeMethod(), RangeResponse::getHeader);
   static final Rpc<TxnRequest, TxnResponse> TXN =

@@ -6,10 +6,9 @@ import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.Common.RequestId;
-import ringfence.v1.KvOuterClass.TxnRequest;
-import ringfence.v1.KvOuterClass.TxnResponse;
 
 /**
  * A lease. Each lock has its own, so closing it also defeats any late request for the lock. Once it
@@ -127,18 +126,18 @@ final class Session {
     }
   }
 
-  /** Sends a transaction under one request id until the cluster answers. */
-  TxnResponse write(Calls calls, Limit limit, TxnRequest.Builder txn) throws InterruptedException {
+  /** Sends a write under one request id until the cluster answers. */
+  <Q, A> A write(Calls calls, Limit limit, Rpc<Q, A> rpc, Function<RequestId, Q> withId)
+      throws InterruptedException {
     long number = nextSequence(calls, limit);
-    var request =
-        txn.setRequestId(RequestId.newBuilder().setSessionId(id).setSequence(number)).build();
+    Q request = withId.apply(RequestId.newBuilder().setSessionId(id).setSequence(number).build());
     var mayBeDone = new AtomicBoolean();
     try {
       return calls.retryBriefly(
           limit,
           (route, bound) -> {
             try {
-              return route.call(Rpc.TXN, request, bound);
+              return route.call(rpc, request, bound);
             } catch (StatusRuntimeException error) {
               mayBeDone.compareAndSet(false, Failure.of(error).isAmbiguous());
               throw error;

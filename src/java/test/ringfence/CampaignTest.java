@@ -268,6 +268,44 @@ class CampaignTest {
   }
 
   @Test
+  void closeEndsTheLeadersSleep(Ringfence client) throws Exception {
+    var isLeading = new CompletableFuture<Void>();
+    Work<RuntimeException> work =
+        term -> {
+          try {
+            isLeading.complete(null);
+            term.sleep(LONG);
+          } finally {
+            term.kv().put("cursor", "saved");
+          }
+        };
+    Campaign campaign = boss(client).keepGoing().campaign("me").start(work);
+    isLeading.get();
+    campaign.close();
+    assertEquals(Optional.empty(), campaign.lastError());
+    assertTrue(client.kv().get("cursor").isPresent());
+  }
+
+  @Test
+  void interruptedProclamationsKeepTheirOrder(Ringfence client) throws Exception {
+    try (Lock term = client.lock("boss").withTtl(LONG).acquire()) {
+      for (int number = 0; number < 20; number++) {
+        Thread.currentThread().interrupt();
+        try {
+          term.proclaim("early");
+          Thread.interrupted();
+        } catch (InterruptedException expected) {
+          assertFalse(Thread.interrupted());
+        }
+      }
+      term.proclaim("last");
+      assertEquals("last", client.holders("boss").get(0).value());
+      assertThrows(RuntimeException.class, () -> term.proclaim("x".repeat(100_000)));
+      term.check();
+    }
+  }
+
+  @Test
   void lossAfterCloseInterruptsTheWorkAndIsThrown(Ringfence client) {
     Campaign campaign = boss(client).keepGoing().campaign("me");
     Work<RuntimeException> work =
