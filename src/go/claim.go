@@ -56,6 +56,7 @@ type claim struct {
 	ttl         time.Duration
 	maxHold     *time.Duration
 	keep        *time.Duration
+	skipsIfBusy bool
 	mode        pb.LockMode
 	permits     uint32
 	hasTwoModes bool
@@ -102,8 +103,8 @@ func (c *claim) validate() error {
 	if c.hasTwoModes {
 		return invalid("give either WithShared or WithPermits")
 	}
-	if c.keep != nil {
-		return invalid("only Once takes WithKeep")
+	if c.keep != nil || c.skipsIfBusy {
+		return invalid("only Once takes WithKeep and WithSkipIfBusy")
 	}
 	if c.keepsGoing != nil || c.status != nil {
 		return invalid("only Lead takes WithKeepGoing, WithKeepGoingIf and WithStatus")

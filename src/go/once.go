@@ -22,6 +22,10 @@ const (
 // 500 ms, by default 7 days. A caller that arrives later repeats the job.
 func WithKeep(keep time.Duration) LockOption { return func(c *claim) { c.keep = &keep } }
 
+// WithSkipIfBusy makes [Client.Once] return false instead of waiting for another caller. In an
+// outage, Once returns [ErrUnavailable] after a third of the client's timeout.
+func WithSkipIfBusy() LockOption { return func(c *claim) { c.skipsIfBusy = true } }
+
 // Once runs job under the lock of this name, unless it has succeeded on any machine. Each run needs
 // its own name, such as "nightly/2026-03-01". Once waits while another caller runs the job, and
 // through any outage. It returns true if this call has run the job and recorded its success.
@@ -37,6 +41,8 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 		wanted.keep = nil
 	}
 	wanted.isScoped = true
+	wanted.onlyIfFree = wanted.skipsIfBusy
+	wanted.skipsIfBusy = false
 	switch err := wanted.validate(); {
 	case err != nil:
 		return false, err
@@ -48,13 +54,19 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 		return false, invalid("the time to keep a run must be at least 500ms, not %v", run.keep)
 	}
 	// A finished run needs no lock. After an outage, begin reads the mark again.
-	if _, err := run.read(ctx, c.KV()); err != nil && !errors.Is(err, ErrUnavailable) {
+	waiting, cancel := wanted.limitWait(ctx)
+	defer cancel()
+	if _, err := run.read(waiting, c.KV()); err != nil && (wanted.onlyIfFree || !errors.Is(err, ErrUnavailable)) {
 		return false, err
 	}
 	for !run.isDone {
 		attempt := *wanted
-		lock, err := attempt.acquire(ctx)
-		if err != nil {
+		waiting, cancel := wanted.limitWait(ctx)
+		lock, err := attempt.acquire(waiting)
+		cancel()
+		if errors.Is(err, ErrLockHeld) {
+			return false, nil
+		} else if err != nil {
 			return false, err
 		}
 		err, loss := lock.run(ctx, func(ctx context.Context, lock *Lock) error { return run.takeTurn(ctx, lock, job) })
@@ -64,6 +76,14 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 		}
 	}
 	return run.hasBegun, nil
+}
+
+// limitWait keeps an outage from holding up a caller that skips, such as a scheduler.
+func (c *claim) limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !c.onlyIfFree {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, c.client.timeout/3, errTimeout)
 }
 
 // A onceRun is one call of Once. All clients record a run in the same key, its mark, as

@@ -78,3 +78,13 @@ func TestACallOlderThanItsKeepTimeRunsNothing(t *testing.T) {
 	is(t, other.Release(), nil)
 	is(t, <-result, context.DeadlineExceeded, "older")
 }
+
+func TestOnceThatSkipsDoesNotWaitOutAnOutage(t *testing.T) {
+	server := ringfencetest.Start(t)
+	client := must(ringfence.New(ringfence.WithoutEnvironment(), ringfence.WithEndpoints(server.Endpoint()), ringfence.WithTimeout(time.Second)))
+	defer client.Close()
+	server.Outage(func() {
+		is(t, errorOf(client.Once(t.Context(), "run", succeed, ringfence.WithSkipIfBusy())), ringfence.ErrUnavailable)
+	})
+	is(t, errorOf(client.Lock(t.Context(), "run", ringfence.WithSkipIfBusy())), ringfence.ErrInvalid, "only Once")
+}

@@ -159,7 +159,7 @@ export class Client {
    */
   async once(name: Data, ...args: Work<OnceOptions, Lock, unknown>): Promise<boolean> {
     const [{ signal, ...rest }, job] = splitWork(args);
-    if (rest.timeout !== 0) warnIfNested(clusterOf(this.on), name, false);
+    if (rest.timeout !== 0 && !rest.skipIfBusy) warnIfNested(clusterOf(this.on), name, false);
     const grant = await call<Grant | null>("once", { ...rest, on: this.on, name }, signal);
     if (grant === null) return false;
     await holding(new Lock(grant, this.on), async (lock) => {

@@ -81,6 +81,8 @@ export interface WhileLeadingOptions extends LeadOptions {
 export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
   /** Milliseconds for which the cluster remembers the run. Default: 7 days. */
   keep?: number;
+  /** Returns false instead of waiting for another caller that runs the job. */
+  skipIfBusy?: boolean;
 }
 
 export interface PutOptions {

@@ -184,7 +184,8 @@ class BaseHold:
         if self._pid is not None:
             raise RuntimeError("a lock or session can be taken once; ask the client for another")
         self._pid = os.getpid()
-        warning = self._warn_if_nested(taker) if self._arguments.get("timeout") != 0 else None
+        waits = self._arguments.get("timeout") != 0 and not self._arguments.get("skip_if_busy")
+        warning = self._warn_if_nested(taker) if waits else None
         return {"on": self._source(), "warning": warning, **self._arguments}
 
     def _wanted(self) -> list[tuple[object, bool]]:

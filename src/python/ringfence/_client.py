@@ -261,18 +261,20 @@ class Client(BaseClient):
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
         keep: Seconds | None = None,
+        skip_if_busy: bool = False,
         owner: str | None = None,
         interrupt: bool = True,
     ) -> bool:
         """Runs `job` under the lock `name`. Returns False if that run has already succeeded.
 
         The job gets the lock if it requires an argument. If it fails, the next caller repeats it.
-        The cluster remembers a run for `keep`, 7 days by default.
+        The cluster remembers a run for `keep`, 7 days by default. With `skip_if_busy`, the call
+        also returns False if another caller runs the job now.
         """
         options = dict(
             name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner, max_hold=max_hold
         )
-        lock = Lock("once", self._target, None, interrupt, **options)
+        lock = Lock("once", self._target, None, interrupt, skip_if_busy=skip_if_busy, **options)
         arguments = [lock] if takes_lock(job) else []
         try:
             if not lock._take():

@@ -191,3 +191,9 @@ def test_a_leader_that_hands_over_can_save_its_work(client, name, pool, way):
         assert int(term.kv.get(name)) < term.token
         break
     leader.result()
+
+
+def test_once_that_skips_does_not_wait_out_an_outage(ringfence_server):
+    client = ringfence.Client(ringfence_server.endpoint, timeout=1)
+    with client, ringfence_server.outage(), pytest.raises(ringfence.UnavailableError):
+        client.once("run", pytest.fail, skip_if_busy=True)

@@ -167,7 +167,8 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     elected.await.or_else(null_if_closed)
 }
 
-/// Waits for the caller's turn to run a `once` job. Returns null if the job has already succeeded.
+/// Waits for the caller's turn to run a `once` job. Returns null if the job has already succeeded,
+/// or is skipped.
 pub async fn once(mut arguments: Arguments) -> Result<Value> {
     let (name, Request { connection, lock, .. }) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
@@ -175,9 +176,17 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
     if let Some(keep) = arguments.optional("keep", Arguments::positive_duration)? {
         once = once.keep(keep);
     }
+    let option = arguments.spelt("skip_if_busy", "skipIfBusy");
+    let skips = arguments.flag(option)?;
+    if skips {
+        if timeout.is_some() {
+            return Err(Failure::invalid(format!("give either `timeout` or `{option}`")));
+        }
+        once = once.skip_if_busy();
+    }
     arguments.finish()?;
     // A call that doesn't wait times out only in an outage.
-    let failure = if timeout == Some(Duration::ZERO) { Failure::from } else { Failure::of_wait };
+    let failure = if timeout == Some(Duration::ZERO) || skips { Failure::from } else { Failure::of_wait };
     let turn = connection.while_open(async { once.turn().await.map_err(failure) }).await?;
     let owned = turn.map(|(guard, run)| Owned::Lock(Box::new(guard), Purpose::Run(run)));
     Ok(owned.map(|owned| Hold::start(connection, None, owned)).into())

@@ -215,3 +215,16 @@ async fn a_success_that_the_cluster_did_not_record_is_reported() {
     cluster.revive(1).await;
     assert_eq!(fleet.run(&[], "echo again").await, (Some(0), "again\n".to_owned()));
 }
+
+#[tokio::test]
+async fn a_caller_that_skips_exits_with_0_while_another_runs_the_job() {
+    let cluster = TestCluster::start(1).await;
+    let fleet = Fleet::of(&cluster);
+    let first = fleet.call(&["--ttl=1h", "--skip-if-busy"]);
+    fleet.begun(1).await;
+    let (code, output) = fleet.run(&["--skip-if-busy"], "exit 3").await;
+    assert_eq!(code, Some(0), "{output}");
+    assert!(output.contains(r#""skipped":true"#), "{output}");
+    fleet.let_end();
+    assert_eq!(ended(first).await.0, Some(0));
+}

@@ -91,14 +91,18 @@ public final class LockRequest {
 
   Optional<Lock> tryAcquire(Duration wait, Lock.Use use) throws InterruptedException {
     if (wait.isZero() || wait.isNegative()) {
-      Claimant claimant = with(claim.toBuilder().setOnlyIfFree(true)).claimant();
-      return claimant.acquire(client.calls.request(), Limit.until(client.calls.open), use);
+      return takeIfFree(client.calls.request(), use);
     }
     Limit waiting = Limit.of(wait, client.calls.open);
     // Even the shortest wait has time for its first request, so that it gets a free lock.
     Duration least = client.calls.timeout.dividedBy(5);
     Limit queuing = wait.compareTo(least) > 0 ? waiting : Limit.of(least, client.calls.open);
     return claimant().acquire(queuing, waiting, use);
+  }
+
+  Optional<Lock> takeIfFree(Limit limit, Lock.Use use) throws InterruptedException {
+    Claimant claimant = with(claim.toBuilder().setOnlyIfFree(true)).claimant();
+    return claimant.acquire(limit, Limit.until(client.calls.open), use);
   }
 
   /**

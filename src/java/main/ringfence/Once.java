@@ -2,6 +2,7 @@ package ringfence;
 
 import java.time.Duration;
 import java.util.Objects;
+import java.util.Optional;
 import ringfence.RingfenceException.Kind;
 
 /** Describes a job that must succeed once on any machine of a fleet. It is immutable. */
@@ -13,6 +14,8 @@ public final class Once {
   private final String name;
   private final LockRequest request;
   private final Duration keep;
+
+  /** The limit of the wait, or null if the caller skips a job that another caller runs. */
   private final Duration wait;
 
   Once(Ringfence client, String name, LockRequest request, Duration keep, Duration wait) {
@@ -50,11 +53,21 @@ public final class Once {
   }
 
   /**
+   * Makes {@link #run} return false instead of waiting for another caller. In an outage, it throws
+   * after a third of the client's timeout. Use it on a scheduler's thread. It replaces {@link
+   * #withWait}.
+   */
+  public Once skipIfBusy() {
+    return new Once(client, name, request, keep, null);
+  }
+
+  /**
    * Runs the job in this thread, under the lock of the run's name, unless it has succeeded before.
    * It waits while another caller runs the job, and through any outage. The next caller repeats a
    * job that throws, is interrupted or loses its lock, even if it then returns normally.
    *
-   * @return true if this call has run the job, and false if it had succeeded before
+   * @return true if this call has run the job, and false if it had succeeded before or was
+   *     skipped
    * @throws LockLostException if the lock was lost before the cluster confirmed the success
    * @throws RingfenceException with the reason {@code LOCK_HELD} at the limit of {@link #withWait}.
    *     {@code UNAVAILABLE} if the call has waited for longer than {@link #withKeep}, because the
@@ -62,14 +75,19 @@ public final class Once {
    */
   public <E extends Exception> boolean run(Work<E> job) throws E, InterruptedException {
     Objects.requireNonNull(job, "job");
-    Limit waiting = Limit.of(wait);
+    Limit waiting = wait == null ? null : Limit.of(wait);
     var run = new OnceRun(client, name, keep);
-    run.peek();
+    if (waiting == null) {
+      run.read(brief());
+    } else {
+      run.peek();
+    }
     while (!run.isDone) {
-      Lock lock =
-          request
-              .tryAcquire(Duration.ofNanos(waiting.nanosLeft()), Lock.Use.SCOPED)
-              .orElseThrow(this::stillRuns);
+      Optional<Lock> turn = acquire(waiting);
+      if (turn.isEmpty()) {
+        return false;
+      }
+      Lock lock = turn.get();
       LockLostException loss = lock.<E>run(held -> run.takeTurn(held, job));
       // After another loss before the job's start, the caller queues again.
       if (!run.isDone && (run.hasBegun || Session.HELD_TOO_LONG.equals(lock.ending.cause()))) {
@@ -77,6 +95,19 @@ public final class Once {
       }
     }
     return run.hasBegun;
+  }
+
+  /** Returns nothing if the caller skips the job. */
+  private Optional<Lock> acquire(Limit waiting) throws InterruptedException {
+    if (waiting == null) {
+      return request.takeIfFree(brief(), Lock.Use.SCOPED);
+    }
+    var left = Duration.ofNanos(waiting.nanosLeft());
+    return Optional.of(request.tryAcquire(left, Lock.Use.SCOPED).orElseThrow(this::stillRuns));
+  }
+
+  private Limit brief() {
+    return client.calls.request().atMost(client.calls.timeout.dividedBy(3));
   }
 
   private RingfenceException stillRuns() {

@@ -73,7 +73,7 @@ final class OnceRun {
   }
 
   /** Notes whether the run is done, and returns the mark's revision, or 0. */
-  private long read(Limit limit) throws InterruptedException {
+  long read(Limit limit) throws InterruptedException {
     var found = client.calls.call(limit, Rpc.RANGE, RangeRequest.newBuilder().setKey(mark).build());
     if (found.getKvsCount() == 0) {
       return 0;

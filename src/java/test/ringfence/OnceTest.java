@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.fail;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.Test;
@@ -27,6 +28,17 @@ class OnceTest {
   private static void swallowAnInterrupt(Lock lock) {
     new Thread(Thread.currentThread()::interrupt).start();
     assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+  }
+
+  @Test
+  void callerThatSkipsDoesNotWaitOutAnOutage(TestServer server) {
+    var settings = Ringfence.builder().environment(Map.of()).endpoints(server.endpoint());
+    server.kill();
+    try (var client = settings.timeout(Duration.ofSeconds(1)).build()) {
+      Once once = client.once("run").skipIfBusy();
+      var outage = assertThrows(RingfenceException.class, () -> once.run(lock -> fail()));
+      assertEquals(RingfenceException.Kind.UNAVAILABLE, outage.kind());
+    }
   }
 
   @Test

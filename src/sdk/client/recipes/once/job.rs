@@ -21,8 +21,17 @@ impl Once {
         self
     }
 
+    /// Makes [`Once::run`] return `None` instead of waiting for another caller. In an outage, it
+    /// fails with [`Error::Unavailable`] after a third of the client's deadline. The lock's `wait`
+    /// doesn't apply.
+    pub fn skip_if_busy(mut self) -> Self {
+        self.skips_if_busy = true;
+        self
+    }
+
     /// Runs `job` under the run's lock, and returns its result. Returns `None` if the run has
-    /// succeeded before, on any machine. Drops the job as soon as the lock is lost.
+    /// succeeded before on any machine, or is [skipped](Once::skip_if_busy). Drops the job as soon
+    /// as the lock is lost.
     ///
     /// # Errors
     /// The job's error, and those of [`Lock::acquire`], [`Once::begin`] and [`OnceRun::finish`].
@@ -44,7 +53,7 @@ impl Once {
         ended.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
-    /// Waits until the caller must run the job. Returns `None` if the run has succeeded. Only for
+    /// Waits until the caller must run the job. Returns `None` if it needn't. Only for
     /// the packages of other languages, which run the job themselves.
     #[doc(hidden)]
     pub async fn turn(&self) -> Result<Option<(LockGuard, OnceRun)>> {
@@ -58,6 +67,10 @@ impl Once {
         loop {
             let lock = self.lock.clone();
             let guard = match wait {
+                _ if self.skips_if_busy => match self.briefly(Box::pin(lock.try_acquire())).await {
+                    Err(Error::LockHeld { .. }) => return Ok(None),
+                    granted => granted?,
+                },
                 None => lock.acquire().await?,
                 Some(Duration::ZERO) => lock.try_acquire().await?,
                 Some(wait) => match lock.wait(wait.saturating_sub(began.elapsed())).acquire().await {
@@ -76,9 +89,19 @@ impl Once {
         }
     }
 
+    /// Keeps an outage from holding up a caller that skips, such as a scheduler.
+    async fn briefly<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
+        let limit = self.lock.request().client.out_of_time().saturating_duration_since(Instant::now()) / 3;
+        timeout(limit, request).await.unwrap_or_else(|_| {
+            let name = String::from_utf8_lossy(self.name());
+            Err(Error::Unavailable { message: format!("no member answered for {name:?} within {limit:.1?}") })
+        })
+    }
+
     /// Returns false during an outage. The wait for the lock then outlasts or reports that outage.
     async fn has_succeeded(&self, wait: Option<Duration>) -> Result<bool> {
         let finished = match wait {
+            _ if self.skips_if_busy => return Ok(self.briefly(Box::pin(self.finished())).await?.is_some()),
             Some(Duration::ZERO) => return Ok(self.finished().await?.is_some()),
             Some(wait) => timeout(wait, self.finished()).await.unwrap_or(Ok(None)),
             None => self.finished().await,

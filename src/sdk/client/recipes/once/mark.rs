@@ -58,6 +58,7 @@ pub struct Once {
     keep: Duration,
     called: Moment,
     pub(super) lock: Box<Lock>,
+    pub(super) skips_if_busy: bool,
 }
 
 impl Client {
@@ -80,6 +81,7 @@ impl Client {
             name: copy(name),
             keep: KEEP,
             called: Moment::now(),
+            skips_if_busy: false,
         }
     }
 }

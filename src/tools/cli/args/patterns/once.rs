@@ -17,13 +17,13 @@ the run succeeded. If the command fails, or its machine dies, the next caller ta
 The command gets the variables of `ringfence help lock run`, and is ended in the same way when the lock is lost. It may run again after an
 attempt that was interrupted: pass RINGFENCE_TOKEN to each resource that it writes to, and make the resource refuse lower tokens.
 
-Exit codes: 0 if the run has succeeded, here or elsewhere; else the command's own; 74 if another caller still runs it after --wait; 75 if
+Exit codes: 0 if the run has succeeded, here or elsewhere, or is skipped; else the command's own; 74 if another caller still runs it after --wait; 75 if
 the lock was lost; 76 if the command ended with 0 but its success couldn't be recorded, so the next caller may run it again; 143 if
 the command ended with 0 after `ringfence` had forwarded INT, TERM or QUIT, which doesn't count as a success.
 
 Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh
-  ringfence once nightly/$(date +%F) --wait 0s -- ./job.sh           exit at once if another machine runs it
+  ringfence once nightly/$(date +%F) --skip-if-busy -- ./job.sh      exit with 0 at once if another machine runs it
   ringfence once nightly/$(date +%F) --max-hold 2h -- ./job.sh       let the next machine take over if it hangs
   ringfence once report/$(date +%G-W%V) --keep 30days -- ./weekly.sh
   ringfence kv delete nightly/2026-03-01~once                        lets that run be repeated
@@ -42,7 +42,10 @@ pub struct OnceArgs {
     /// the command again.
     #[arg(long, value_name = "DURATION", default_value = "7days", value_parser = duration)]
     pub keep: Duration,
-    /// Print nothing if the run has already succeeded.
+    /// Exit with 0 instead of waiting, if another caller runs the command now.
+    #[arg(long, conflicts_with = "wait")]
+    pub skip_if_busy: bool,
+    /// Print nothing if the run has already succeeded, or is skipped.
     #[arg(long, short)]
     pub quiet: bool,
     #[command(flatten)]

@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use nix::sys::signal::Signal;
 use ringfence_client::{Error, FinishedRun, OnceRun, OnceTurn};
 
+use crate::args::holding::HoldArgs;
 use crate::args::patterns::once::OnceArgs;
 use crate::child::environment;
 use crate::child::run::Ended;
@@ -25,7 +26,8 @@ const LAST_TRY: Duration = Duration::from_secs(2);
 /// Runs the command, unless it has succeeded before.
 pub async fn run(context: &Context, args: OnceArgs) -> Done {
     let mut signals = Signals::new()?;
-    let request = Request::new(Noun::Run, &args.name, args.hold, program(&args.run.command));
+    let wait = if args.skip_if_busy { Some(Duration::ZERO) } else { args.hold.wait };
+    let request = Request::new(Noun::Run, &args.name, HoldArgs { wait, ..args.hold }, program(&args.run.command));
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, environment::LOCK, &mut signals).await;
     // Drain pending signals. A service manager signals both this program and the command, and the
@@ -58,7 +60,8 @@ fn cut_short(args: &OnceArgs) -> Failure {
     Failure::new(exit_code(Signal::SIGTERM as i32), "INTERRUPTED", message).next("the next caller runs it again")
 }
 
-/// Waits for this caller's turn. If the run has already succeeded, reports that and returns `None`.
+/// Waits for this caller's turn. If the run has already succeeded or is skipped, reports that and
+/// returns `None`.
 async fn begin(
     context: &Context,
     signals: &mut Signals,
@@ -80,7 +83,12 @@ async fn begin(
         Err(error) => return Err(error.into()),
     }
     loop {
-        let held = hold::acquire(context, signals, request).await?;
+        let held = match hold::acquire(context, signals, request).await {
+            Err(failure) if args.skip_if_busy && failure.reason == "LOCK_HELD" => {
+                return skipped(context, args).map(|()| None);
+            }
+            held => held?,
+        };
         match once.begin(held.guard()).await {
             Ok(OnceTurn::Ours(run)) => return Ok(Some((held, run))),
             Ok(OnceTurn::Finished(run)) => {
@@ -136,6 +144,15 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
         }
     };
     Err(failure)
+}
+
+fn skipped(context: &Context, args: &OnceArgs) -> Result<(), Failure> {
+    if context.output.is_json() {
+        context.output.object(Object::new().field("name", args.name.as_str()).field("skipped", true))?;
+    } else if !args.quiet {
+        context.output.warn(&format!("skipped `{}`, because another caller runs it", escape(args.name.as_bytes())));
+    }
+    Ok(())
 }
 
 fn finished_before(context: &Context, args: &OnceArgs, run: &FinishedRun) -> Result<(), Failure> {
