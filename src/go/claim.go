@@ -55,6 +55,7 @@ type claim struct {
 	name, value string
 	ttl         time.Duration
 	maxHold     *time.Duration
+	maxIdle     *time.Duration
 	keep        *time.Duration
 	skipsIfBusy bool
 	mode        pb.LockMode
@@ -99,6 +100,9 @@ func (c *claim) validate() error {
 	}
 	if c.maxHold != nil && *c.maxHold <= 0 {
 		return invalid("the longest hold must be positive, not %v", *c.maxHold)
+	}
+	if c.maxIdle != nil && *c.maxIdle <= 0 {
+		return invalid("the longest time without progress must be positive, not %v", *c.maxIdle)
 	}
 	if c.hasTwoModes {
 		return invalid("give either WithShared or WithPermits")

@@ -81,6 +81,7 @@ func checkToken[R any](ctx context.Context, l *Lock, exec func(context.Context, 
 	// database/sql has no portable error codes.
 	switch {
 	case err == nil:
+		l.Progress()
 	case isStaleToken(err):
 		l.lose(err)
 	case strings.Contains(err.Error(), "ringfence_fence") && strings.Contains(err.Error(), "exist"):

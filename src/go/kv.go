@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	pb "ringfence/ringfencepb"
@@ -40,7 +41,12 @@ func (l *Lock) KV() KV { return KV{l.claim.client, l} }
 
 func (kv KV) request(ctx context.Context) (context.Context, context.CancelFunc) {
 	if kv.fence != nil {
-		return either(ctx, leaseContext{kv.fence.writable, kv.fence.checkWritable})
+		resume := sync.OnceFunc(kv.fence.claim.session.pauseIdle())
+		ctx, cancel := either(ctx, leaseContext{kv.fence.writable, kv.fence.checkWritable})
+		return ctx, func() {
+			cancel()
+			resume()
+		}
 	}
 	return kv.client.transfer(ctx)
 }

@@ -79,17 +79,20 @@ func newLock(caller context.Context, granted *claim) *Lock {
 	l.watched = bookmark{history: granted.history, next: l.Token() + 1}
 	l.monitor = client.monitorFor(l)
 	context.AfterFunc(lease.ctx, func() {
-		l.Err()
+		l.err()
 		l.monitor.remove(l)
 	})
 	l.unhook = context.AfterFunc(client.open, func() {
-		l.Err()
+		l.err()
 		if !granted.isScoped {
 			// The work may still run, and may never release the lock. Leave it to its TTL.
 			client.renewer.remove(lease)
 			context.AfterFunc(lease.ctx, func() { l.finish(false) })
 		}
 	})
+	if granted.maxIdle != nil {
+		l.limitIdle(*granted.maxIdle)
+	}
 	return l
 }
 
@@ -100,14 +103,20 @@ func (l *Lock) Name() string { return l.claim.name }
 func (l *Lock) Token() uint64 { return l.claim.state.Token }
 
 // Context ends when the lock is lost or released. [context.Cause] gives the reason.
-func (l *Lock) Context() context.Context { return leaseContext{l.ctx, l.Err} }
+func (l *Lock) Context() context.Context { return leaseContext{l.ctx, l.err} }
 
 // Held reports whether the lock is still held. It reads the clock and sends no request, so it is
 // right just after a long pause of the process.
-func (l *Lock) Held() bool { return l.Err() == nil }
+func (l *Lock) Held() bool { return l.err() == nil }
 
-// Err is like [Lock.Held]. It returns nil, [ErrReleased], or [ErrLockLost] with the reason.
+// Err is like [Lock.Held]. It returns nil, [ErrReleased], or [ErrLockLost] with the reason. It
+// counts as [Lock.Progress].
 func (l *Lock) Err() error {
+	l.Progress()
+	return l.err()
+}
+
+func (l *Lock) err() error {
 	if l.checkWritable() == nil && l.claim.client.open.Err() != nil {
 		l.stop(l.lost(ErrClosed))
 	}
@@ -117,10 +126,11 @@ func (l *Lock) Err() error {
 // Sleep pauses the work. It returns the error of [Lock.Err] or the cause of ctx as soon as there
 // is one.
 func (l *Lock) Sleep(ctx context.Context, duration time.Duration) error {
+	defer l.claim.session.pauseIdle()()
 	limited, cancel := either(ctx, l.ctx)
 	defer cancel()
 	sleep(limited, duration)
-	return cmp.Or(l.Err(), context.Cause(ctx))
+	return cmp.Or(l.err(), context.Cause(ctx))
 }
 
 // checkWritable is like Err, but returns nil while a closing client still has the claim.
@@ -162,7 +172,7 @@ func (l *Lock) revoke() {
 // finish ends the lock's use of the client.
 func (l *Lock) finish(release bool) {
 	l.once.Do(func() {
-		l.loss = l.Err()
+		l.loss = l.err()
 		l.end(ErrReleased)
 		if release {
 			l.released = l.claim.session.closeAfter(context.Cause(l.writable))
@@ -208,7 +218,7 @@ func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error)
 		if checkOuter != nil {
 			checkOuter() // A loss ends the outer context, and ctx with it.
 		}
-		err := l.Err()
+		err := l.err()
 		if err != nil {
 			cancel(err)
 		}

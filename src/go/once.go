@@ -70,7 +70,7 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 			return false, err
 		}
 		err, loss := lock.run(ctx, func(ctx context.Context, lock *Lock) error { return run.takeTurn(ctx, lock, job) })
-		queuesAgain := loss != nil && !run.hasBegun && !errors.Is(loss, errHeldTooLong)
+		queuesAgain := loss != nil && !run.hasBegun && !errors.Is(loss, errHeldTooLong) && !errors.Is(loss, errIdle)
 		if !run.isDone && !queuesAgain {
 			return false, withLoss(err, loss)
 		}

@@ -46,6 +46,7 @@ type session struct {
 	granted time.Time
 	// No renewal extends the session beyond this time, unless it is zero.
 	holdEnd  time.Time
+	idle     idleness
 	expiry   *time.Timer
 	sequence uint64
 	writing  []openWrite
@@ -88,8 +89,12 @@ func (s *session) leaseFrom(sent time.Time) time.Time { return sent.Add(s.ttl - 
 func (s *session) check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	now := time.Now()
+	if idleEnd := s.idle.end(now); s.idle.limit != 0 && !now.Before(idleEnd) && idleEnd.Before(s.deadline) {
+		s.end(errIdle)
+	}
 	// Round(0) selects the wall clock. The monotonic one stops while the machine is suspended.
-	if now := time.Now(); !now.Before(s.deadline) || now.Round(0).After(s.deadline) {
+	if !now.Before(s.deadline) || now.Round(0).After(s.deadline) {
 		if s.deadline.Equal(s.holdEnd) {
 			s.end(errHeldTooLong)
 		} else {
@@ -199,6 +204,8 @@ func gaveUp(reason error) string {
 		return "unrenewed"
 	case errors.Is(reason, errHeldTooLong):
 		return "max-hold"
+	case errors.Is(reason, errIdle):
+		return "max-idle"
 	case isStaleToken(reason):
 		return "stale-token"
 	}

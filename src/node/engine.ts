@@ -24,6 +24,7 @@ interface Engine {
   cancel(number: number): void;
   run(operation: string, args: object): Outcome;
   check(handle: Handle): Outcome;
+  progress(handle: Handle): void;
   end(handle: Handle, succeeded: boolean): void;
   setWorking(handle: Handle, isWorking: boolean | null): void;
 }

@@ -1,6 +1,6 @@
 // Fenced transactions on the program's own connection. No driver is a dependency.
 
-import { call, inBackground, run, type Handle } from "./engine";
+import { engine, call, inBackground, run, type Handle } from "./engine";
 import { LockLostError } from "./errors";
 import type { Database } from "./sql";
 import { Gate, isDriver, isRunner, unwrapped } from "./stand-in";
@@ -184,6 +184,7 @@ export async function fence(lock: Holder, execute: Execute, database: Database):
   }
   // The check may have waited for a former holder's transaction.
   lock.check();
+  engine().progress(lock.handle);
 }
 
 export async function fenced<C extends Connection, T>(
@@ -217,6 +218,7 @@ export async function fenced<C extends Connection, T>(
       await transaction.step("check", [...begin, ...sql.checks, sql.mark]);
       // The check may have waited for a former holder's transaction.
       lock.check();
+      engine().progress(lock.handle);
       result = await transaction.whileHeld(lock, async () => {
         const result = await gate.lend(real, work);
         await transaction.step("verify", [sql.verify]);

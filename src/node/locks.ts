@@ -81,6 +81,11 @@ function allowHandOver(error: unknown): void {
   if (!(error instanceof LockLostError && error.code === "handed_over")) throw error;
 }
 
+function requireHeld({ loss, handle }: Entry): void {
+  if (loss) throw loss;
+  unwrap(engine().check(handle));
+}
+
 /** For the package's own use. */
 export let entryOf: (hold: Hold) => Entry;
 
@@ -150,10 +155,13 @@ abstract class Hold {
     return new Kv(this.grant.handle);
   }
 
-  /** Throws `LockLostError` or `SessionLostError` unless it is held. Sends no request. */
+  /**
+   * Throws `LockLostError` or `SessionLostError` unless it is held. Sends no request. Unlike
+   * `held`, it counts as progress for a lock's `maxIdle`.
+   */
   check(): void {
-    if (this.#entry.loss) throw this.#entry.loss;
-    unwrap(engine().check(this.grant.handle));
+    engine().progress(this.grant.handle);
+    requireHeld(this.#entry);
   }
 
   /** Sleeps for milliseconds, by default without end. Rejects as soon as `signal` aborts. */
@@ -164,7 +172,7 @@ abstract class Hold {
   /** As `check`, but passes during a hand-over. */
   protected checkOwned(): void {
     try {
-      this.check();
+      requireHeld(this.#entry);
     } catch (error) {
       allowHandOver(error);
     }
@@ -213,6 +221,11 @@ export abstract class Claims extends Hold {
     return fenced(lock, connection, database, work);
   }
 
+  /** Starts the time of `maxIdle` again. So do `check`, `sleep`, `kv` and a fence. */
+  progress(): void {
+    engine().progress(this.grant.handle);
+  }
+
   /** Releases it. Rejects with `LockLostError` if it was lost before. */
   release(): Promise<void> {
     return this.end();
@@ -232,7 +245,7 @@ export class Lock extends Claims {
 export class Locks extends Claims {
   /** The fencing token of one lock. Throws `LockLostError` once any of them is lost. */
   token(name: Data): number {
-    this.check();
+    requireHeld(entryOf(this));
     const claim = this.grant.claims.find((claim) => claim.name.equals(Buffer.from(name)));
     if (!claim) throw new RangeError(`"${name}" isn't one of these locks`);
     return claim.token;

@@ -46,6 +46,8 @@ export interface ClaimOptions extends Abortable {
 interface LeaseOptions extends SessionOptions {
   /** The longest hold in milliseconds. The lock then counts as lost, and isn't renewed. */
   maxHold?: number;
+  /** The longest time without `progress` in milliseconds. The lock then counts as lost. */
+  maxIdle?: number;
 }
 
 export interface LockOptions extends ClaimOptions, LeaseOptions {}

@@ -68,6 +68,11 @@ impl Engine {
     }
 
     #[napi(catch_unwind)]
+    pub fn progress(&self, handle: &External<Handle>) {
+        bindings::progress(handle);
+    }
+
+    #[napi(catch_unwind)]
     pub fn end(&self, handle: &External<Handle>, succeeded: bool) {
         bindings::end(handle, succeeded);
     }

@@ -71,7 +71,7 @@ test("no stale transaction commits", async (context) => {
     }
     const work = insert(old.token);
     // A holder that pauses just after its own check still believes in its lock.
-    old.check = () => {};
+    old.checkOwned = () => {};
     const error = await old.fenced({ query }, database, work).then(
       () => null,
       (error) => error,

@@ -144,7 +144,11 @@ class BaseHold:
         return self._grant is not None and self._state()[0] is None
 
     def check(self) -> None:
-        """Raises `LockLostError` or `SessionLostError` unless it is held. Sends no request."""
+        """Raises `LockLostError` or `SessionLostError` unless it is held. Sends no request.
+
+        Unlike `held`, it counts as progress for a lock's `max_idle`.
+        """
+        self._target().progress()
         _unwrap(self._state())
 
     def _state(self) -> list[Any]:
@@ -163,7 +167,7 @@ class BaseHold:
         failure = self._target().check()[0]
         if not failure or failure["code"] != HANDED_OVER:
             try:
-                self.check()
+                _unwrap(self._state())
             except LockLostError as error:
                 if error.code != HANDED_OVER:
                     raise
@@ -316,6 +320,10 @@ class BaseSession(BaseHold):
 class BaseClaims(BaseHold):
     """One lock, or several."""
 
+    def progress(self) -> None:
+        """Starts the time of `max_idle` again. So do `check`, `sleep`, `kv` and a fence."""
+        self._target().progress()
+
     def _first_claim(self) -> tuple[bytes, int]:
         claim = self._granted()["claims"][0]
         return claim["name"], claim["token"]
@@ -341,7 +349,7 @@ class BaseLock(BaseClaims):
 class BaseLocks(BaseClaims):
     def token(self, name: Data) -> int:
         """The fencing token of one lock. Raises `LockLostError` once any of them is lost."""
-        self.check()
+        _unwrap(self._state())
         wanted = name.encode() if isinstance(name, str) else name
         for claim in self._granted()["claims"]:
             if claim["name"] == wanted:

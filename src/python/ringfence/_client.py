@@ -92,6 +92,7 @@ class Election:
         yield_after: Seconds | None = None,
         ttl: Seconds = 10,
         max_hold: Seconds | None = None,
+        max_idle: Seconds | None = None,
         owner: str | None = None,
         interrupt: bool = True,
         on_lost: OnLost | None = None,
@@ -109,7 +110,7 @@ class Election:
         arguments are those of `Client.lock`.
         """
         options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
-        options |= dict(priority=priority, yield_after=yield_after)
+        options |= dict(priority=priority, yield_after=yield_after, max_idle=max_idle)
         term = Term("campaign", self._target, on_lost, interrupt, **options)
         term._keeping_going(keep_going)
         with Campaign(self._name, status) as campaign:
@@ -151,6 +152,7 @@ class Client(BaseClient):
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
+        max_idle: Seconds | None = None,
         shared: bool = False,
         permits: int | None = None,
         value: Data = b"",
@@ -164,6 +166,7 @@ class Client(BaseClient):
             ttl: How long the lock outlives a holder that dies.
             timeout: The longest wait, then `WaitTimeoutError`. 0 tries once (`LockHeldError`).
             max_hold: The longest hold. The lock then counts as lost, and isn't renewed.
+            max_idle: The longest time without `progress`. The lock then counts as lost.
             shared: Shares the lock with other shared holders.
             permits: Makes it a semaphore with this many holders at most.
             value: A note that `ringfence lock show` prints.
@@ -172,7 +175,7 @@ class Client(BaseClient):
             on_lost: Called with the error when the lock is lost.
         """
         options = dict(name=name, timeout=timeout, shared=shared, permits=permits, value=value)
-        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold, max_idle=max_idle)
         return Lock("lock", self._target, on_lost, interrupt, **options)
 
     def lock_all(
@@ -183,6 +186,7 @@ class Client(BaseClient):
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
+        max_idle: Seconds | None = None,
         value: Data = b"",
         owner: str | None = None,
         interrupt: bool = True,
@@ -193,7 +197,7 @@ class Client(BaseClient):
         `names` are taken exclusively, and `shared` as shared locks. See `lock` for the rest.
         """
         options = dict(names=listed(names), shared=listed(shared), timeout=timeout, value=value)
-        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold, max_idle=max_idle)
         return Locks("lock_all", self._target, on_lost, interrupt, **options)
 
     def session(
@@ -260,6 +264,7 @@ class Client(BaseClient):
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
+        max_idle: Seconds | None = None,
         keep: Seconds | None = None,
         skip_if_busy: bool = False,
         owner: str | None = None,
@@ -271,9 +276,8 @@ class Client(BaseClient):
         The cluster remembers a run for `keep`, 7 days by default. With `skip_if_busy`, the call
         also returns False if another caller runs the job now.
         """
-        options = dict(
-            name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner, max_hold=max_hold
-        )
+        options = dict(name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner)
+        options |= dict(max_hold=max_hold, max_idle=max_idle)
         lock = Lock("once", self._target, None, interrupt, skip_if_busy=skip_if_busy, **options)
         arguments = [lock] if takes_lock(job) else []
         try:

@@ -271,6 +271,7 @@ def fenced(lock: BaseClaims, given: T, database: str) -> Iterator[T]:
             with cut_after_loss(lock, drivers_own(connection)):
                 # The check may have waited for a former holder's transaction.
                 lock._check_owned()
+                lock.progress()
                 try:
                     yield gate.open()
                     gate.check()
@@ -292,3 +293,4 @@ def fence_within(lock: BaseClaims, target: object, database: str) -> None:
                     getattr(result, "close", lambda: None)()
                     raise TypeError("this connection needs a lock of ringfence.aio.Client")
     lock._check_owned()
+    lock.progress()

@@ -21,6 +21,10 @@ impl Handle {
         to_python(py, bindings::check(&self.0))
     }
 
+    fn progress(&self) {
+        bindings::progress(&self.0);
+    }
+
     fn end(&self, succeeded: bool) {
         bindings::end(&self.0, succeeded);
     }

@@ -96,7 +96,7 @@ class Race:
             pause(MOMENTS[0])
 
         # A holder that pauses just after its own check still believes in its lock.
-        lock.check = lambda: pause(next(checks))
+        lock._check_owned = lambda: pause(next(checks))
         self.hooks[id(old.connection)] = before_the_check
         try:
             with lock.fenced(old.connection, self.database.kind):

@@ -38,6 +38,9 @@ impl Request {
         if let Some(limit) = arguments.optional(arguments.spelt("max_hold", "maxHold"), Arguments::positive_duration)? {
             lock = lock.max_hold(limit);
         }
+        if let Some(limit) = arguments.optional(arguments.spelt("max_idle", "maxIdle"), Arguments::positive_duration)? {
+            lock = lock.max_idle(limit);
+        }
         if let Some(hold) = session {
             return Ok(Self { connection, lock: lock.session(&hold.session()?), parent: Some(hold) });
         }

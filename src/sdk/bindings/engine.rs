@@ -142,6 +142,13 @@ pub fn check(handle: &Handle) -> Value {
     handle.require::<Hold>().and_then(|hold| hold.may_go_on()).map(|()| Value::Null).into()
 }
 
+/// Records that the work under a lock has made progress. Does nothing for a session.
+pub fn progress(handle: &Handle) {
+    if let Some(lock) = handle.require::<Hold>().ok().and_then(|hold| hold.lock()) {
+        lock.progress();
+    }
+}
+
 /// Records whether the program is doing work that the lock or session protects; `None` means
 /// unknown. When the client closes or the program exits, the lock is released only after that work
 /// has ended.

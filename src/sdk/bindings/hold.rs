@@ -3,12 +3,13 @@
 
 use std::{
     future::pending,
+    pin::pin,
     sync::{Arc, OnceLock, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use ringfence_client::{Claim, Error, LockMode, Pace, Session, SessionId, TermEnd};
+use ringfence_client::{Claim, Error, HeldLock, LockMode, Loss, Pace, Session, SessionId, TermEnd};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -131,6 +132,11 @@ impl Hold {
         Ok(self.handles()?.0)
     }
 
+    /// `None` for a session, and once the hold has ended.
+    pub fn lock(&self) -> Option<HeldLock> {
+        self.handles.lock().as_ref()?.1.clone()
+    }
+
     /// Records the state of the protected work. Does nothing once the package has released the
     /// hold, because the package would then never report the work's end.
     pub fn set_work(&self, work: Work) {
@@ -155,6 +161,9 @@ impl Hold {
         let end = *self.state.end.borrow();
         match end {
             Some(end) => Err(self.state.failure(end)),
+            None if self.lock().is_some_and(|lock| lock.loss() == Some(Loss::Idle)) => {
+                Err(self.lose(cause(Loss::Idle)))
+            }
             None if self.handles.lock().as_ref().is_some_and(|(session, _)| session.is_valid()) => Ok(()),
             None => Err(self.lose("its session is over")),
         }
@@ -205,9 +214,16 @@ impl Hold {
         self.state.failure(self.state.ended().await)
     }
 
-    /// Runs a request, and fails as soon as the hold ends.
+    /// Runs a request, and fails as soon as the hold ends. Its time doesn't count as idle.
     pub async fn guard<T>(&self, request: impl Future<Output = ringfence_client::Result<T>>) -> Result<T> {
         self.check()?;
+        let request = pin!(request);
+        let request = async {
+            match self.lock() {
+                Some(lock) => lock.not_idle(request).await,
+                None => request.await,
+            }
+        };
         let answer = tokio::select! {
             biased;
             answer = request => answer,
@@ -215,7 +231,7 @@ impl Hold {
         };
         answer.map_err(|error| match error {
             Error::NotHeld { .. } | Error::SessionLost { .. } => {
-                let loss = self.handles().ok().and_then(|(_, lock)| lock?.loss());
+                let loss = self.lock().and_then(|lock| lock.loss());
                 self.lose(loss.map_or(REVOKED, cause))
             }
             other => self.check().err().unwrap_or_else(|| other.into()),

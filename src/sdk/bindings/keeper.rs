@@ -30,6 +30,7 @@ use crate::{
 
 const LAPSED: &str = "its lease ran out before the cluster confirmed a renewal";
 const HELD_TOO_LONG: &str = "it was held for longer than its limit";
+const IDLE: &str = "its work made no progress for longer than its limit";
 const YIELDED: &str = "it took too long to yield to a candidate with a higher priority";
 const UNSEEN: &str = "the program was blocked for six TTLs after the grant";
 const PANICKED: &str = "the task that watches it has panicked";
@@ -44,6 +45,7 @@ pub fn cause(loss: Loss) -> &'static str {
         Loss::Lapsed => LAPSED,
         Loss::Revoked => REVOKED,
         Loss::HeldTooLong => HELD_TOO_LONG,
+        Loss::Idle => IDLE,
         _ => SESSION_ENDED,
     }
 }
@@ -194,7 +196,7 @@ impl Keeper {
         let is_set = matches!(&owned, Owned::Lock(guard, _) if guard.claims().len() > 1);
         let is_still_held = match end {
             End::Released { .. } | End::Lost(CLIENT_CLOSED | SESSION_ENDED) => true,
-            End::Lost(cause) if matches!(cause, HELD_TOO_LONG | YIELDED) || (cause == REVOKED && is_set) => {
+            End::Lost(cause) if matches!(cause, HELD_TOO_LONG | IDLE | YIELDED) || (cause == REVOKED && is_set) => {
                 self.until_given_up(&owned).await;
                 true
             }

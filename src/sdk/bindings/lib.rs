@@ -16,7 +16,7 @@
 //!   lock that is granted just as its caller gives up doesn't stay held.
 //! - When the engine itself gives up a lock, it first reports the loss, and releases the lock only
 //!   after the protected work has ended. This happens when the client closes, the program exits, a
-//!   leader yields, a lock reaches its maximum hold time, or another lock of the same set is lost.
+//!   leader yields, a lock reaches one of its limits, or another lock of the same set is lost.
 //! - A panic fails one call, never the process.
 //!
 //! # Files, in reading order
@@ -55,6 +55,6 @@ mod value;
 mod view;
 
 pub use arguments::TimeUnit;
-pub use engine::{Call, Engine, check, end, set_working};
+pub use engine::{Call, Engine, check, end, progress, set_working};
 pub use process::PerProcess;
 pub use value::{DEPTH_MAX, Handle, Value};

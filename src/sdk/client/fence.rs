@@ -281,7 +281,7 @@ impl HeldLock {
         self.require_held().map_err(FenceError::Lock)?;
         execute(batch).await.map_err(|error| self.explain(error))?;
         // The check may have waited for a former holder's transaction.
-        self.require_held().map_err(FenceError::Lock)
+        self.require_held().map_err(FenceError::Lock).inspect(|()| self.progress())
     }
 
     fn explain<E: std::error::Error + 'static>(&self, error: E) -> FenceError<E> {
@@ -318,7 +318,7 @@ impl LockGuard {
                 .map_err(|error| cause_with(&error, STALE_MESSAGE).map_or(FenceError::Database(error), lost))?;
         }
         // The check may have waited for a former holder's transaction.
-        require_held()
+        require_held().inspect(|()| self.progress())
     }
 }
 

@@ -44,18 +44,18 @@ final class Claimant {
   private final Ringfence client;
   private final SessionClaim wanted;
   private final Duration ttl;
-  private final Duration maxHold;
+  private final HoldLimits limits;
   private CompletableFuture<?> withdrawal = CompletableFuture.completedFuture(null);
   private volatile Session session;
   private Route.History history;
   private long attempt;
   private volatile RuntimeException refusal;
 
-  Claimant(Ringfence client, SessionClaim wanted, Duration ttl, Duration maxHold) {
+  Claimant(Ringfence client, SessionClaim wanted, Duration ttl, HoldLimits limits) {
     this.client = client;
     this.wanted = wanted;
     this.ttl = ttl;
-    this.maxHold = maxHold;
+    this.limits = limits;
   }
 
   String name() {
@@ -195,7 +195,7 @@ final class Claimant {
         throw new RingfenceException(Kind.REFUSED, "locks need members of version 0.2.0 or later");
       }
       session = sessions.add(id, ttl, sent);
-      session.limit(maxHold);
+      session.limit(limits);
       history = route.history();
       attempt = 0;
       refusal = null;

@@ -37,6 +37,11 @@ public final class Election {
     return new Election(calls, name, request.withMaxHold(limit), keepsGoing);
   }
 
+  /** Ends a term whose work makes no progress; see {@link LockRequest#withMaxIdle}. */
+  public Election withMaxIdle(Duration limit) {
+    return new Election(calls, name, request.withMaxIdle(limit), keepsGoing);
+  }
+
   /**
    * Goes on after anything that the work throws. The candidate logs it, resigns, and campaigns
    * again after a pause that grows from 0.5 to 5 seconds. An interrupt of the campaign's own thread

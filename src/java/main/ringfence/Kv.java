@@ -124,12 +124,21 @@ public final class Kv {
     }
   }
 
+  private void noteProgress(int pauseChange) {
+    if (fence != null) {
+      fence.session.noteProgress(pauseChange);
+    }
+  }
+
   private RangeResponse read(RangeRequest.Builder request) throws InterruptedException {
+    noteProgress(1);
     try {
       return client.calls.call(limit(), Rpc.RANGE, request.build());
     } catch (RingfenceException error) {
       checkFence();
       throw error;
+    } finally {
+      noteProgress(-1);
     }
   }
 
@@ -140,6 +149,7 @@ public final class Kv {
       txn.addCompare(Compare.newBuilder().setKey(fence.claim.getName()).setHolds(fence.token()));
     }
     while (true) {
+      noteProgress(1);
       try {
         Session session = fence == null ? client.sessions.writer(limit) : fence.session;
         TxnResponse answer =
@@ -154,6 +164,8 @@ public final class Kv {
         if (!error.isSessionGone()) {
           throw error;
         }
+      } finally {
+        noteProgress(-1);
       }
     }
   }

@@ -47,6 +47,7 @@ public final class Lock implements AutoCloseable {
     proclaimer = new Proclaimer(client, this);
     session.token = claim.getToken();
     session.ending.add(() -> ending.end(session.ending.cause()));
+    session.ending.add(this::giveWayIfIdle);
     client.monitor(this);
     client.calls.open.add(onClientClose);
   }
@@ -69,11 +70,24 @@ public final class Lock implements AutoCloseable {
     return !ending.isOver();
   }
 
-  /** Throws {@link LockLostException} with the reason unless {@link #isHeld}. */
+  /**
+   * Throws {@link LockLostException} with the reason unless {@link #isHeld}. It counts as {@link
+   * #progress}.
+   */
   public void check() {
+    progress();
     if (!isHeld()) {
       throw loss();
     }
+  }
+
+  /**
+   * Starts the time of {@link LockRequest#withMaxIdle} again. So do {@link #check} and a fence that
+   * succeeds. The time in {@link #sleep}, {@link #proclaim} and the calls of {@link #kv} never
+   * counts as idle. {@link #isHeld} is no progress, so other threads can observe the lock with it.
+   */
+  public void progress() {
+    session.noteProgress(0);
   }
 
   /**
@@ -84,7 +98,12 @@ public final class Lock implements AutoCloseable {
   public void sleep(Duration time) throws InterruptedException {
     Objects.requireNonNull(time, "time");
     check();
-    Limit.of(time, ending).sleep();
+    session.noteProgress(1);
+    try {
+      Limit.of(time, ending).sleep();
+    } finally {
+      session.noteProgress(-1);
+    }
     check();
   }
 
@@ -100,7 +119,12 @@ public final class Lock implements AutoCloseable {
    * @throws LockLostException once the term is lost
    */
   public void proclaim(String value) throws InterruptedException {
-    proclaimer.proclaim(value);
+    session.noteProgress(1);
+    try {
+      proclaimer.proclaim(value);
+    } finally {
+      session.noteProgress(-1);
+    }
   }
 
   /** Calls the listener on another thread if the lock is lost, or has been. */
@@ -132,6 +156,7 @@ public final class Lock implements AutoCloseable {
    */
   public void fence(Connection connection) throws SQLException {
     SqlFence.check(this, connection);
+    progress();
   }
 
   /**
@@ -237,6 +262,16 @@ public final class Lock implements AutoCloseable {
       }
     }
     return wasEmpty;
+  }
+
+  /**
+   * Idle work may hang, and never release the lock. So the client closes the session before that
+   * can expire, and the lock's history names the cause.
+   */
+  private void giveWayIfIdle() {
+    if (Session.IDLE.equals(session.ending.cause())) {
+      client.calls.after(session.ttlNanos / 3, () -> finish(true));
+    }
   }
 
   private void clientCloses() {

@@ -14,18 +14,18 @@ public final class LockRequest {
   private final Ringfence client;
   private final SessionClaim claim;
   private final Duration ttl;
-  private final Duration maxHold;
+  private final HoldLimits limits;
 
-  LockRequest(Ringfence client, SessionClaim claim, Duration ttl, Duration maxHold) {
+  LockRequest(Ringfence client, SessionClaim claim, Duration ttl, HoldLimits limits) {
     this.client = client;
     this.claim = claim;
     this.ttl = ttl;
-    this.maxHold = maxHold;
+    this.limits = limits;
   }
 
   /** Sets how long the lock outlives a holder that dies; by default 10 seconds. */
   public LockRequest withTtl(Duration time) {
-    return new LockRequest(client, claim, Settings.checkTtl(time), maxHold);
+    return new LockRequest(client, claim, Settings.checkTtl(time), limits);
   }
 
   /**
@@ -36,7 +36,19 @@ public final class LockRequest {
     Settings.require(
         Objects.requireNonNull(limit, "the longest hold").compareTo(Duration.ZERO) > 0,
         "the longest hold must be positive, not " + limit);
-    return new LockRequest(client, claim, ttl, limit);
+    return new LockRequest(client, claim, ttl, new HoldLimits(limit, limits.maxIdle()));
+  }
+
+  /**
+   * Limits the time without {@link Lock#progress}, so that work that hangs gives up the lock,
+   * however long good work may take. At the limit the lock counts as lost. It is free when the work
+   * releases it, or else a third of the TTL later.
+   */
+  public LockRequest withMaxIdle(Duration limit) {
+    Settings.require(
+        Objects.requireNonNull(limit, "the limit").compareTo(Duration.ZERO) > 0,
+        "the longest time without progress must be positive, not " + limit);
+    return new LockRequest(client, claim, ttl, new HoldLimits(limits.maxHold(), limit));
   }
 
   /** Shares the lock with other shared holders. */
@@ -63,7 +75,7 @@ public final class LockRequest {
   }
 
   private LockRequest with(SessionClaim.Builder changed) {
-    return new LockRequest(client, changed.build(), ttl, maxHold);
+    return new LockRequest(client, changed.build(), ttl, limits);
   }
 
   /** Waits for the lock, through any outage. Close it even after a loss. */
@@ -76,7 +88,7 @@ public final class LockRequest {
   }
 
   Claimant claimant() {
-    return new Claimant(client, claim, ttl, maxHold);
+    return new Claimant(client, claim, ttl, limits);
   }
 
   /** Takes the lock if it is free now. */

@@ -36,6 +36,11 @@ public final class Once {
     return new Once(client, name, request.withMaxHold(limit), keep, wait);
   }
 
+  /** Passes a job without progress to the next caller; see {@link LockRequest#withMaxIdle}. */
+  public Once withMaxIdle(Duration limit) {
+    return new Once(client, name, request.withMaxIdle(limit), keep, wait);
+  }
+
   /**
    * Sets how long the cluster remembers the run, from its start: at least 500 ms, by default 7
    * days. A caller that arrives later repeats the job.
@@ -90,7 +95,9 @@ public final class Once {
       Lock lock = turn.get();
       LockLostException loss = lock.<E>run(held -> run.takeTurn(held, job));
       // After another loss before the job's start, the caller queues again.
-      if (!run.isDone && (run.hasBegun || Session.HELD_TOO_LONG.equals(lock.ending.cause()))) {
+      String cause = lock.ending.cause();
+      boolean isAtLimit = Session.HELD_TOO_LONG.equals(cause) || Session.IDLE.equals(cause);
+      if (!run.isDone && (run.hasBegun || isAtLimit)) {
         throw loss;
       }
     }

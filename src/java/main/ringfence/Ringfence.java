@@ -80,7 +80,7 @@ public final class Ringfence implements AutoCloseable {
   /** Describes the exclusive lock of this name. */
   public LockRequest lock(String name) {
     var claim = SessionClaim.newBuilder().setName(Kv.bytes(name, "name")).build();
-    return new LockRequest(this, claim, TTL, Limit.FOREVER);
+    return new LockRequest(this, claim, TTL, HoldLimits.NONE);
   }
 
   /** Returns the holders of a lock, oldest first and 1000 at most. A free lock has none. */

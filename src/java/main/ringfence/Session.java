@@ -17,6 +17,7 @@ import ringfence.v1.Common.RequestId;
 final class Session {
   static final String LEASE_OVER = "its lease ran out before the cluster renewed it";
   static final String HELD_TOO_LONG = "it has reached its longest hold";
+  static final String IDLE = "its work made no progress for longer than its limit";
   static final String REVOKED = "it was released by force, or the cluster no longer has it";
   static final String ENDED = "the cluster has ended its session";
 
@@ -55,6 +56,14 @@ final class Session {
   private volatile Moment granted;
   private volatile boolean isUsed;
   private volatile long maxHoldNanos = Long.MAX_VALUE;
+  private volatile long maxIdleNanos = Long.MAX_VALUE;
+
+  /** The work's last sign of progress, by {@link System#nanoTime}. */
+  private long progressed;
+
+  /** The number of sleeps and requests that are under way. Their time isn't idle. */
+  private int pauses;
+
   private final TreeMap<Long, CompletableFuture<Void>> openWrites = new TreeMap<>();
   private long sequence;
 
@@ -65,9 +74,23 @@ final class Session {
     asked = sent.nanos;
   }
 
-  /** Ends the session this long after its claim's grant, whatever the renewals say. */
-  void limit(Duration maxHold) {
-    maxHoldNanos = TimeUnit.NANOSECONDS.convert(maxHold);
+  /** Ends the session when its claim's hold reaches a limit, whatever the renewals say. */
+  void limit(HoldLimits limits) {
+    maxHoldNanos = TimeUnit.NANOSECONDS.convert(limits.maxHold());
+    maxIdleNanos = TimeUnit.NANOSECONDS.convert(limits.maxIdle());
+  }
+
+  /** Notes progress at the start (+1) or the end (-1) of a pause, or without one (0). */
+  synchronized void noteProgress(int pauseChange) {
+    // Late progress must not undo a limit that no timer has noticed yet.
+    if (idleLeft() > 0) {
+      progressed = System.nanoTime();
+      pauses += pauseChange;
+    }
+  }
+
+  private synchronized long idleLeft() {
+    return !isUsed || pauses > 0 ? maxIdleNanos : maxIdleNanos - (System.nanoTime() - progressed);
   }
 
   /** Starts the hold of a claim whose waiter may hang, and never take the lock over. */
@@ -78,13 +101,14 @@ final class Session {
   }
 
   /** Notes that the waiter has taken the lock over. */
-  void beginHold() {
+  synchronized void beginHold() {
+    progressed = System.nanoTime();
     isUsed = true;
     noteGrant();
   }
 
   long nanosLeft() {
-    return Math.min(leaseLeft(), holdLeft());
+    return Math.min(leaseLeft(), Math.min(holdLeft(), idleLeft()));
   }
 
   /** Leaves a tenth of the TTL for clock drift, late timers, and the work to stop. */
@@ -103,7 +127,8 @@ final class Session {
   /** Reads the clock. */
   boolean isAlive() {
     if (nanosLeft() <= 0) {
-      ending.end(holdLeft() < leaseLeft() ? HELD_TOO_LONG : LEASE_OVER);
+      boolean isIdle = idleLeft() < Math.min(holdLeft(), leaseLeft());
+      ending.end(isIdle ? IDLE : holdLeft() < leaseLeft() ? HELD_TOO_LONG : LEASE_OVER);
     }
     return !ending.isOver();
   }
@@ -114,6 +139,7 @@ final class Session {
     return switch (cause) {
       case LEASE_OVER -> "unrenewed";
       case HELD_TOO_LONG -> "max-hold";
+      case IDLE -> "max-idle";
       default -> cause.contains("ringfence: stale token") ? "stale-token" : "";
     };
   }

@@ -142,6 +142,7 @@ async def fenced(lock: BaseClaims, given: T, database: str) -> AsyncIterator[T]:
             with cut_after_loss(lock, own):
                 # The check may have waited for a former holder's transaction.
                 lock._check_owned()
+                lock.progress()
                 try:
                     yield gate.open()
                     gate.check()
@@ -163,3 +164,4 @@ async def fence_within(lock: BaseClaims, target: object, database: str) -> None:
                     raise TypeError("`execute` must be asynchronous, or use ringfence.Client")
                 await result
     lock._check_owned()
+    lock.progress()

@@ -69,10 +69,10 @@ impl Claimant {
         Ok(Self { request, session, own: true, suffix, claims: Vec::new(), began, repeated }.limited())
     }
 
-    /// Makes `max_hold` count from the grant, even if the waiter never wakes to see that.
+    /// Makes the limits count from the grant, even if the waiter never wakes to see that.
     fn limited(self) -> Self {
-        if let Some(limit) = self.request.max_hold {
-            self.session.lease().await_grant(limit);
+        if self.request.limits.has_any() {
+            self.session.lease().await_grant(self.request.limits);
         }
         self
     }
@@ -232,14 +232,14 @@ impl Claimant {
         let mut claims = claims.into_iter();
         let claims = self.request.locks.iter().map(|_| claim_in(claims.next(), "acquire")).collect::<Result<_>>()?;
         let repeated = self.repeated.load(Ordering::Relaxed);
-        Ok(LockGuard::new(self.session.clone(), self.own, claims, repeated, self.request.max_hold.is_some()))
+        Ok(LockGuard::new(self.session.clone(), self.own, claims, repeated, self.request.limits.has_any()))
     }
 }
 
 impl Drop for Claimant {
     fn drop(&mut self) {
         // The session of a `PendingLock` may go on to take other locks.
-        if self.request.max_hold.is_some() {
+        if self.request.limits.has_any() {
             self.session.lease().forget_grant();
         }
     }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     api::{LockMode, copy},
     call::{Backoff, Error, Result},
-    session::{Client, Loss, Session, SessionOptions},
+    session::{Client, HoldLimits, Loss, Session, SessionOptions},
 };
 
 /// A lock, or a set of locks, that hasn't been acquired yet. From [`Client::lock`] or
@@ -65,7 +65,7 @@ impl Client {
             options: SessionOptions::new(),
             value: Bytes::new(),
             wait: None,
-            max_hold: None,
+            limits: HoldLimits::default(),
             priority: None,
         })
     }
@@ -147,7 +147,18 @@ impl Lock {
     /// This option can't be combined with [`Lock::session`], because the session's other locks
     /// would expire as well.
     pub fn max_hold(mut self, limit: Duration) -> Self {
-        self.0.max_hold = Some(limit);
+        self.0.limits.max_hold = Some(limit);
+        self
+    }
+
+    /// Limits the time without [progress](HeldLock::progress), so that work that hangs gives up the
+    /// lock, however long good work may take. There is no limit by default.
+    ///
+    /// At the limit the guard reports [`Loss::Idle`]. The lock is free when the guard is released
+    /// or dropped, or else a third of the TTL later. This option can't be combined with
+    /// [`Lock::session`].
+    pub fn max_idle(mut self, limit: Duration) -> Self {
+        self.0.limits.max_idle = Some(limit);
         self
     }
 

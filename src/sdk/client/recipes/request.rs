@@ -10,7 +10,7 @@ use super::queue::unanswered;
 use crate::{
     api::{LockMode, lock_mode},
     call::{Error, Result, SessionId},
-    session::{Client, Session, SessionOptions},
+    session::{Client, HoldLimits, Session, SessionOptions},
 };
 
 /// The settings of a [`Lock`](crate::Lock).
@@ -25,7 +25,7 @@ pub(super) struct LockRequest {
     pub(super) options: SessionOptions,
     pub(super) value: Bytes,
     pub(super) wait: Option<Duration>,
-    pub(super) max_hold: Option<Duration>,
+    pub(super) limits: HoldLimits,
     pub(super) priority: Option<u16>,
 }
 
@@ -37,11 +37,14 @@ impl LockRequest {
             let names = self.locks.iter().map(|(name, _)| &name[..]);
             check_set(names, &self.value).map_err(|message| Error::InvalidArgument { message })?;
         }
-        if self.max_hold == Some(Duration::ZERO) {
-            return invalid("max_hold must be longer than 0; leave it out to hold without a limit");
-        }
-        if self.max_hold.is_some() && self.session.is_some() {
-            return invalid("max_hold would end a shared session's other locks too; give this lock its own session");
+        for (option, limit) in [("max_hold", self.limits.max_hold), ("max_idle", self.limits.max_idle)] {
+            if limit == Some(Duration::ZERO) {
+                return invalid(&format!("{option} must be longer than 0; leave it out to hold without a limit"));
+            }
+            if limit.is_some() && self.session.is_some() {
+                let harm = "would end a shared session's other locks too";
+                return invalid(&format!("{option} {harm}; give this lock its own session"));
+            }
         }
         let is_exclusive = matches!(&self.locks[..], [(_, mode)] if mode.unwrap_or(self.mode) == LockMode::Exclusive);
         if self.priority.is_some() && !is_exclusive {

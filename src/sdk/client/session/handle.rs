@@ -19,7 +19,8 @@ use super::{
     cleanup::{Cleanup, CleanupGuard},
     client::Client,
     commands::RenewerCommand,
-    lease::{Lease, Loss},
+    lease::Lease,
+    loss::Loss,
 };
 use crate::{
     call::{Error, Failure, Moment, Result, Safety, SessionId},

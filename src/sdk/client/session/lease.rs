@@ -10,7 +10,6 @@
 //! application may already have reacted to the loss.
 
 use std::{
-    fmt,
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
@@ -18,45 +17,16 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::{
+    limit::{HoldLimits, Limit},
+    loss::Loss,
+};
 use crate::{
     call::{Moment, Pulse, SessionId, Token},
     wire::GaveUp,
 };
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
-/// The longest `max_hold` that counts. A longer time could overflow the clocks.
-const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-
-/// How a session, a lock or a leadership ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Loss {
-    /// The lease ran out before a renewal was acknowledged.
-    Lapsed,
-    /// The cluster said that the session is over.
-    Expired,
-    /// This client closed the session or released the claim.
-    Closed,
-    /// The cluster has deleted the claim, because it was released by force or its session ended.
-    Revoked,
-    /// The lock has reached its [`max_hold`](crate::Lock::max_hold). The client has stopped
-    /// renewing the session. The work must stop before the rest of the lease runs out.
-    HeldTooLong,
-}
-
-impl fmt::Display for Loss {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Loss::Lapsed => "its lease ran out before the cluster confirmed a renewal",
-            Loss::Expired => "the cluster has ended its session",
-            Loss::Closed => "this client has given it up",
-            Loss::Revoked => "it was released by force, or its session ended",
-            Loss::HeldTooLong => "it was held for longer than its limit",
-        })
-    }
-}
-
-impl std::error::Error for Loss {}
 
 /// The allowance for clock drift that is subtracted from a lease with this TTL.
 pub(crate) fn drift_allowance(ttl: Duration) -> Duration {
@@ -94,16 +64,24 @@ pub(crate) struct Lease {
 struct State {
     until: Moment,
     over: Option<Loss>,
-    /// When renewals stop because of `max_hold`. If the lease ends before that time, this field is
-    /// cleared, so that the loss isn't reported as `HeldTooLong`.
-    limit: Option<Moment>,
+    /// If the lease ends before the limit, this field is cleared, so that the loss isn't blamed on
+    /// the limit.
+    limit: Option<Limit>,
     awaited: Option<AwaitedGrant>,
+}
+
+impl State {
+    /// When the lease ends unless it is renewed, or the work makes progress.
+    fn lease_end(&self, now: Moment, ttl: Duration) -> Moment {
+        let idle_end = self.limit.and_then(|limit| limit.lease_end(now, ttl));
+        idle_end.filter(|end| self.until.is_after(*end)).unwrap_or(self.until)
+    }
 }
 
 /// A grant that will set the limit, and that its waiter hasn't seen yet.
 #[derive(Debug)]
 struct AwaitedGrant {
-    max_hold: Duration,
+    limits: HoldLimits,
     /// The highest token of the grant that has set the limit.
     token: Option<Token>,
 }
@@ -174,9 +152,9 @@ impl Lease {
         }
     }
 
-    /// Makes the renewals stop once `max_hold` has passed since the grant.
-    pub(crate) fn await_grant(&self, max_hold: Duration) {
-        self.state.lock().awaited = Some(AwaitedGrant { max_hold: max_hold.min(LIMIT_MAX), token: None });
+    /// Makes the limits count from the grant.
+    pub(crate) fn await_grant(&self, limits: HoldLimits) {
+        self.state.lock().awaited = Some(AwaitedGrant { limits, token: None });
     }
 
     /// Records the highest token of the awaited grant, or `None` if a claim still waits. A grant
@@ -185,9 +163,9 @@ impl Lease {
         let mut state = self.state.lock();
         let State { awaited: Some(awaited), over: None, limit, .. } = &mut *state else { return };
         let now = Moment::now();
-        let is_reached = limit.is_some_and(|limit| limit.left(now).is_zero());
+        let is_reached = limit.is_some_and(|limit| limit.reached(now).is_some());
         if std::mem::replace(&mut awaited.token, token) != token && !is_reached {
-            *limit = token.map(|_| now.after(awaited.max_hold));
+            *limit = token.map(|_| Limit::new(awaited.limits, now));
         }
     }
 
@@ -205,26 +183,46 @@ impl Lease {
 
     /// Removes the limit on renewals, unless it has already been reached.
     pub(crate) fn lift_limit(&self) {
-        self.state.lock().limit.take_if(|limit| !limit.left(Moment::now()).is_zero());
+        self.state.lock().limit.take_if(|limit| limit.reached(Moment::now()).is_none());
     }
 
-    /// The time until renewals stop, if they have a limit.
+    /// See [`Limit::note_progress`].
+    pub(crate) fn note_progress(&self, pauses: i32) {
+        if let Some(limit) = &mut self.state.lock().limit {
+            limit.note_progress(Moment::now(), pauses);
+        }
+    }
+
+    /// The time until the hold's limit, if it has one.
     pub(crate) fn until_limit(&self) -> Option<Duration> {
+        self.next_limit().map(|(left, _)| left)
+    }
+
+    /// The loss that the hold's limit has caused, if it has been reached.
+    pub(crate) fn limit_reached(&self) -> Option<Loss> {
+        self.next_limit().filter(|(left, _)| left.is_zero()).map(|(_, loss)| loss)
+    }
+
+    fn next_limit(&self) -> Option<(Duration, Loss)> {
         self.state.lock().limit?;
         // `remaining` is called for its side effect: it detects a lapsed lease, and clears the
         // limit if the lease lapsed before the limit was reached.
         self.remaining();
-        self.state.lock().limit.map(|limit| limit.left(Moment::now()))
+        let state = self.state.lock();
+        // Read the clock under the mutex, so that no progress undoes a reported loss.
+        let now = Moment::now();
+        let (end, loss) = state.limit?.end(now);
+        Some((end.left(now), loss))
     }
 
-    /// Waits until the lease ends, or until its `max_hold` has passed. Cancel safe.
+    /// Waits until the lease ends, or the hold reaches its limit. Cancel safe.
     pub(crate) async fn lost_or_limited(&self) -> Loss {
         loop {
-            let left = match (self.until_limit(), self.over()) {
-                (Some(Duration::ZERO), _) => return Loss::HeldTooLong,
+            let left = match (self.next_limit(), self.over()) {
+                (Some((Duration::ZERO, loss)), _) => return loss,
                 (_, Some(how)) => return how,
                 (None, None) => return self.lost().await,
-                (Some(left), None) => left,
+                (Some((left, _)), None) => left,
             };
             tokio::select! {
                 biased;
@@ -246,13 +244,13 @@ impl Lease {
         if state.over.is_some() {
             return Duration::ZERO;
         }
-        let left = state.until.left(now);
+        let until = state.lease_end(now, self.ttl);
+        let left = until.left(now);
         if left.is_zero() {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::LEASE_LAPSED);
             state.over = Some(Loss::Lapsed);
-            let until = state.until;
-            state.limit.take_if(|limit| limit.is_after(until));
+            state.limit.take_if(|limit| limit.end(now).0.is_after(until));
             drop(state);
             self.ended.notify_waiters();
         }
@@ -267,10 +265,11 @@ impl Lease {
 
     /// Says why the holder has lost its claims by its own clock, which the cluster can't know.
     pub(crate) fn gave_up(&self) -> Option<GaveUp> {
-        if self.until_limit() == Some(Duration::ZERO) {
-            return Some(GaveUp::MaxHold);
+        match self.limit_reached() {
+            Some(Loss::Idle) => Some(GaveUp::MaxIdle),
+            Some(_) => Some(GaveUp::MaxHold),
+            None => (self.over() == Some(Loss::Lapsed)).then_some(GaveUp::Unrenewed),
         }
-        (self.over() == Some(Loss::Lapsed)).then_some(GaveUp::Unrenewed)
     }
 
     /// Extends the lease for an acknowledged renewal that was sent at `sent`.
@@ -309,7 +308,8 @@ impl Lease {
             if let Some(how) = self.over() {
                 return how;
             }
-            let left = self.state.lock().until.instant.saturating_duration_since(Moment::now().instant);
+            let now = Moment::now();
+            let left = self.state.lock().lease_end(now, self.ttl).instant.saturating_duration_since(now.instant);
             tokio::select! {
                 biased;
                 () = &mut ended => {}
@@ -328,6 +328,10 @@ mod tests {
 
     fn lease() -> Lease {
         Lease::new(1, TTL, Moment::now())
+    }
+
+    fn max_hold(limit: Duration) -> HoldLimits {
+        HoldLimits { max_hold: Some(limit), max_idle: None }
     }
 
     #[test]
@@ -393,7 +397,7 @@ mod tests {
     async fn the_earlier_of_the_hold_limit_and_the_leases_end_is_reported() {
         let [limited, lapsed, closed] = [TTL / 2, TTL * 2, TTL / 2].map(|limit| {
             let lease = lease();
-            lease.await_grant(limit);
+            lease.await_grant(max_hold(limit));
             lease.take_grant(1);
             lease
         });
@@ -410,7 +414,7 @@ mod tests {
     async fn only_the_grant_that_the_waiter_takes_counts_against_its_limit() {
         for (taken, is_reached) in [(1, true), (2, false)] {
             let lease = lease();
-            lease.await_grant(TTL / 2);
+            lease.await_grant(max_hold(TTL / 2));
             lease.note_grant(Some(1));
             advance(TTL / 3).await;
             lease.take_grant(taken);

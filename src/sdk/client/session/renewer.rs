@@ -29,7 +29,8 @@ use tonic::{Response, Status};
 use super::{
     cleanup::Cleanup,
     commands::{Commands, RenewerCommand},
-    lease::{Lease, Loss, drift_allowance, renewal_period},
+    lease::{Lease, drift_allowance, renewal_period},
+    loss::Loss,
     schedule::Schedule,
 };
 use crate::{
@@ -328,7 +329,9 @@ impl Renewer {
             for id in ids {
                 let Some(entry) = self.leases.get(id) else { continue };
                 let ttl = entry.lease.ttl;
-                self.schedule.set(*id, now + renewal_period(ttl));
+                // An idle holder's session is due at the end of its lease, to be closed then.
+                let is_idle = entry.lease.limit_reached() == Some(Loss::Idle);
+                self.schedule.set(*id, now + if is_idle { entry.lease.remaining() } else { renewal_period(ttl) });
                 ttl_min = ttl_min.min(ttl);
             }
             let answer_by = now + (ttl_min / 3).clamp(ANSWER_TIME_MIN, answer_time_max);
@@ -386,7 +389,7 @@ impl Renewer {
         let lost = self.leases.extract_if(.., |id, entry| {
             // The hold limit is reached. Let the session expire instead of closing it, because the
             // work under its lock may still be running.
-            if entry.lease.until_limit() == Some(Duration::ZERO) {
+            if entry.lease.limit_reached() == Some(Loss::HeldTooLong) {
                 return true;
             }
             let over = entry.lease.over();

@@ -7,6 +7,7 @@ pub(crate) enum GaveUp {
     /// The lease ran out before a renewal was confirmed.
     Unrenewed,
     MaxHold,
+    MaxIdle,
 }
 
 impl GaveUp {
@@ -14,6 +15,7 @@ impl GaveUp {
         let word = match self {
             Self::Unrenewed => "unrenewed",
             Self::MaxHold => "max-hold",
+            Self::MaxIdle => "max-idle",
         };
         request.metadata_mut().insert(ringfence_proto::GAVE_UP, MetadataValue::from_static(word));
     }

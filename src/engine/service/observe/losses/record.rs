@@ -157,6 +157,7 @@ pub fn cause(hold: &RecordedHold) -> String {
             format!("the holder gave up, with no renewal confirmed within its TTL of {ttl}{outage}")
         }
         (GAVE_UP, "max-hold") => "the holder gave up at its longest hold".to_owned(),
+        (GAVE_UP, "max-idle") => "the holder gave up, because its work made no progress".to_owned(),
         (GAVE_UP, "stale-token") => "the holder gave up, because a resource had seen a higher token".to_owned(),
         (GAVE_UP, _) => format!("the holder gave up{reason}{outage}"),
         ("closed", _) => format!("{actor} closed its session{reason}"),

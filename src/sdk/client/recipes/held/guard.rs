@@ -26,7 +26,7 @@ pub struct LockGuard {
     /// Whether the client sent the lock request more than once. If so, an unanswered attempt may
     /// arrive after the release, and claim the lock again.
     repeated: bool,
-    /// Whether this guard has set a time limit (`max_hold`) on the session's renewals.
+    /// Whether this guard has set a limit (`max_hold` or `max_idle`) on the session's lease.
     has_limit: bool,
     released: bool,
 }
@@ -125,8 +125,9 @@ impl LockGuard {
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock was already lost. Work done since
     /// the loss may have overlapped with another owner's work. If the loss was
-    /// [`Loss::HeldTooLong`], this call still releases the lock. [`Error::Unavailable`],
-    /// [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be reached.
+    /// [`Loss::HeldTooLong`] or [`Loss::Idle`], this call still releases the lock.
+    /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
+    /// reached.
     pub async fn release(mut self) -> Result<()> {
         let lost = self.lost_already();
         if self.held.recorded_end() == Some(Loss::Revoked) || !self.session().is_valid() {
@@ -151,11 +152,11 @@ impl LockGuard {
         if self.held.recorded_end() == Some(Loss::Revoked) {
             return Some(self.not_held("it was released by force"));
         }
-        if self.session().lease().until_limit() == Some(Duration::ZERO) {
-            return Some(self.not_held("it was held for longer than its max_hold"));
+        match self.session().lease().limit_reached() {
+            Some(Loss::Idle) => Some(self.not_held("its work made no progress for longer than its max_idle")),
+            Some(_) => Some(self.not_held("it was held for longer than its max_hold")),
+            None => (!self.session().is_valid()).then_some(Error::SessionLost { session: self.session().id() }),
         }
-        let session = self.session().id();
-        (!self.session().is_valid()).then_some(Error::SessionLost { session })
     }
 
     async fn release_with_session(&self) -> Result<()> {

@@ -98,8 +98,8 @@ impl HeldLock {
     }
 
     /// Whether the lock is certainly still held, provided that clock drift is within the allowance.
-    /// The lock is held if the session is valid, `max_hold` hasn't passed, and the client hasn't
-    /// noticed a forced release. The client notices that at once while a task awaits
+    /// The lock is held if the session is valid, the hold is within its limits, and the client
+    /// hasn't noticed a forced release. The client notices that at once while a task awaits
     /// [`HeldLock::lost`], and otherwise at the next renewal, if the members have version 0.4.0.
     /// Sends no request.
     pub fn is_valid(&self) -> bool {
@@ -123,23 +123,46 @@ impl HeldLock {
     pub(crate) fn claim_loss(&self) -> Option<Loss> {
         let lease = self.session().lease();
         let is_gone = || self.bookmarks().any(|(claim, bookmark)| bookmark.is_gone(self.session(), claim));
-        (lease.until_limit() == Some(Duration::ZERO))
-            .then_some(Loss::HeldTooLong)
-            .or_else(|| lease.over())
-            .or_else(|| is_gone().then_some(Loss::Revoked))
+        lease.limit_reached().or_else(|| lease.over()).or_else(|| is_gone().then_some(Loss::Revoked))
     }
 
     /// Fails if the work must stop. Sends no request, so blocking code can call it between steps.
+    /// It counts as [progress](HeldLock::progress).
     ///
     /// # Errors
     /// [`Error::NotHeld`] after a loss. [`Error::HandedOver`] if a leader must give way.
     pub fn check(&self) -> Result<()> {
+        self.progress();
         self.require_held()?;
         if self.0.is_handing_over.get() { Err(self.notice()) } else { Ok(()) }
     }
 
-    /// Waits until the lock is lost, because its session ended, it was released by force, or its
-    /// `max_hold` has passed. A set counts as lost as soon as one of its locks is lost. The set's
+    /// Starts the time of [`max_idle`](crate::Lock::max_idle) again. So do `check` and a fence that
+    /// succeeds. The time in `sleep`, `proclaim` and the calls of `kv` never counts as idle.
+    /// `is_valid` and `lost` are no progress, so other tasks can observe the lock with them.
+    pub fn progress(&self) {
+        self.session().lease().note_progress(0);
+    }
+
+    /// Awaits a sleep or a request, whose time doesn't count as idle. Public only for the packages
+    /// of other languages.
+    #[doc(hidden)]
+    pub async fn not_idle<T>(&self, wait: impl Future<Output = T> + Unpin) -> T {
+        struct Pause<'a>(&'a Session);
+
+        impl Drop for Pause<'_> {
+            fn drop(&mut self) {
+                self.0.lease().note_progress(-1);
+            }
+        }
+
+        self.session().lease().note_progress(1);
+        let _pause = Pause(self.session());
+        wait.await
+    }
+
+    /// Waits until the lock is lost, because its session ended, it was released by force, or it
+    /// has reached a limit. A set counts as lost as soon as one of its locks is lost. The set's
     /// other locks stay held until the guard is released or dropped. Cancel safe.
     pub async fn lost(&self) -> Loss {
         self.ended(!self.0.is_watched.load(Ordering::Relaxed)).await
@@ -159,7 +182,8 @@ impl HeldLock {
     /// # Errors
     /// As [`HeldLock::check`], as soon as that would fail.
     pub async fn sleep(&self, duration: Duration) -> Result<()> {
-        tokio::time::timeout(duration, self.stopping()).await.map_or_else(|_| self.check(), Err)
+        let slept = pin!(tokio::time::timeout(duration, self.stopping()));
+        self.not_idle(slept).await.map_or_else(|_| self.check(), Err)
     }
 
     /// Runs `work`, and drops it when the lock is lost or released. Use it in tasks that the work
@@ -186,7 +210,7 @@ impl HeldLock {
         self.require_held()?;
         let answer = tokio::select! {
             biased;
-            answer = Box::pin(request) => answer,
+            answer = self.not_idle(Box::pin(request)) => answer,
             loss = self.ended(false) => return Err(self.error(loss)),
         };
         answer.map_err(|error| match error {

@@ -68,6 +68,11 @@ impl Candidate {
         Self { lock: self.lock.max_hold(limit), ..self }
     }
 
+    /// Ends a term whose work makes no progress for this long; see [`Lock::max_idle`].
+    pub fn max_idle(self, limit: Duration) -> Self {
+        Self { lock: self.lock.max_idle(limit), ..self }
+    }
+
     /// The candidate's priority; higher is better. A waiting candidate lets better ones go first. A
     /// leader does so only with [`Candidate::yield_after`].
     pub fn priority(self, priority: u16) -> Self {

@@ -71,7 +71,7 @@ const OUTAGES: [&str; 6] = [
     "refused, UNIDENTIFIED: ",
     "can't establish a trusted connection",
 ];
-const LOSSES: [Loss; 5] = [Loss::Lapsed, Loss::Expired, Loss::Closed, Loss::Revoked, Loss::HeldTooLong];
+const LOSSES: [Loss; 6] = [Loss::Lapsed, Loss::Expired, Loss::Closed, Loss::Revoked, Loss::HeldTooLong, Loss::Idle];
 
 impl CampaignError {
     pub(super) fn panicked(panic: Panic) -> Self {

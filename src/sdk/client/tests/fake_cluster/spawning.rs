@@ -53,6 +53,7 @@ fn spawned_calls() -> Vec<&'static str> {
         FencedKv<'_> => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
             delete_with(any()), txn(any()), apply(any());
         HeldLock => lost(), stopping(), sleep(any()), while_held(async { text }), outranked(any()),
+            not_idle(std::future::ready(text)),
             fence_with(|sql| any::<&tokio_postgres::Client>().batch_execute(sql), any());
         Joining => next_term(&any(), true);
         Kv => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
