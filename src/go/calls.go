@@ -64,12 +64,19 @@ func (c *Client) request(ctx context.Context) (context.Context, context.CancelFu
 }
 
 // retry repeats attempt until it succeeds, the cluster refuses it, or ctx ends. The attempt's
-// context has the token, and ends with its route.
+// context has the token, and ends with its route. It serves waits and watches.
 func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route) error) error {
+	return c.repeat(ctx, true, attempt)
+}
+
+func (c *Client) repeat(ctx context.Context, isWait bool, attempt func(context.Context, *route) error) error {
 	c.router.openCalls.Add(1)
 	defer c.router.openCalls.Add(-1)
 	var problem string
 	for failures := 0; ; failures++ {
+		if err := c.login.await(ctx, isWait); err != nil {
+			return err
+		}
 		via := c.router.route(ctx)
 		if via == nil {
 			return c.whyEnded(ctx, problem)
@@ -89,6 +96,9 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route
 			continue
 		}
 		refused := refusal(err)
+		if c.login.replaces(ctx, token, refused) {
+			continue
+		}
 		if !refused.isTransient() {
 			if errors.Is(refused, ErrForbidden) {
 				if renewed, _ := c.token.read(0); renewed != token {
@@ -139,7 +149,7 @@ func (r *route) cutIfStuck(after time.Duration, isStuck func() bool, cut func())
 // retryBriefly is like retry, for requests that don't wait. It gives up attempts that may be stuck.
 func (c *Client) retryBriefly(ctx context.Context, attempt func(context.Context, *route) error) error {
 	tries := -1
-	return c.retry(ctx, func(ctx context.Context, via *route) error {
+	return c.repeat(ctx, false, func(ctx context.Context, via *route) error {
 		tries++
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -190,6 +200,9 @@ type stubConn struct{ client *Client }
 func (s stubConn) prepare(ctx context.Context) (context.Context, *route, error) {
 	limited, cancel := s.client.request(ctx)
 	defer cancel()
+	if err := s.client.login.await(limited, false); err != nil {
+		return nil, nil, err
+	}
 	via := s.client.router.route(limited)
 	if via == nil {
 		return nil, nil, s.client.whyEnded(limited, "")
@@ -203,8 +216,11 @@ func (s stubConn) Invoke(ctx context.Context, method string, request, reply any,
 	if err != nil {
 		return err
 	}
+	token, _ := s.client.token.read(time.Second)
 	if err = via.conn.Invoke(ctx, method, request, reply, options...); refusal(err).isTransient() {
 		s.client.router.doubts.raise()
+	} else if method != pb.Access_Login_FullMethodName {
+		s.client.login.replaces(ctx, token, refusal(err))
 	}
 	return err
 }

@@ -25,6 +25,7 @@ type Client struct {
 	*settings
 	router  *router
 	token   tokenFile
+	login   *login
 	renewer renewer
 	resumes turnstile
 
@@ -55,6 +56,10 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 		defer c.Close()
 		return nil, c.whyEnded(ctx, "")
 	}
+	if err := c.login.await(ctx, false); err != nil {
+		c.Close()
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -76,7 +81,9 @@ func New(options ...Option) (*Client, error) {
 	c.writer <- nil
 	token, tokenErr := c.token.read(0)
 	transport, tlsErr := newTransport(s)
-	if err := errors.Join(tokenErr, tlsErr); err != nil {
+	var loginErr error
+	c.login, loginErr = newLogin(c)
+	if err := errors.Join(tokenErr, tlsErr, loginErr); err != nil {
 		return nil, err
 	}
 	c.open, c.stopOpen = context.WithCancelCause(context.Background())
@@ -99,6 +106,9 @@ func New(options ...Option) (*Client, error) {
 	}
 	c.tasks.Go(c.router.run)
 	c.tasks.Go(func() { c.renewer.run(c) })
+	if c.login != nil {
+		c.tasks.Go(c.login.run)
+	}
 	return c, nil
 }
 

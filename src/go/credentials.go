@@ -28,7 +28,8 @@ func readASCII(file string) ([]byte, error) {
 	return text, err
 }
 
-// tokenFile follows a file with a bearer token. Without a path, the token is empty.
+// tokenFile follows a file with a bearer token. Without a path, it has the token of the client's
+// own login, or an empty one.
 type tokenFile struct {
 	path   string
 	mu     sync.Mutex
@@ -54,6 +55,12 @@ func (f *tokenFile) read(maxAge time.Duration) (string, error) {
 	}
 	f.token = token
 	return token, nil
+}
+
+func (f *tokenFile) set(token string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.token = token
 }
 
 // withToken replaces the context's metadata, which the program may have meant for another service.

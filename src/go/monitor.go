@@ -265,6 +265,9 @@ func (w *claimWatches) validate(ctx context.Context, lock *Lock) error {
 	if err == nil && !reply.Owner {
 		lock.revoke()
 	}
+	if lock.claim.client.login.replaces(ctx, token, refusal(err)) {
+		return nil
+	}
 	// A right that one lock has lost must not keep the others from being checked.
 	if errors.Is(refusal(err), ErrForbidden) {
 		if !lock.watched.isRefused {

@@ -331,7 +331,7 @@ func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 		tokens[i] = s.token.Load()
 		request.SessionIds, longest = append(request.SessionIds, s.id), max(longest, s.ttl)
 	}
-	ctx, cancel := context.WithTimeout(c.running, longest)
+	ctx, cancel := context.WithTimeout(context.WithValue(c.running, withoutLogin{}, true), longest)
 	defer cancel()
 	var reply pb.SessionRenewResponse
 	var sent time.Time

@@ -21,6 +21,7 @@ type Option func(*settings)
 type settings struct {
 	endpoints                      *string
 	caCert, cert, key, credentials string
+	user, passwordFile             string
 	owner                          string
 	timeout                        time.Duration
 	isTimeoutFirm                  bool
@@ -46,6 +47,12 @@ func WithCertificate(certFile, keyFile string) Option {
 
 // WithCredentials names a file with a token, like RINGFENCE_CREDENTIALS.
 func WithCredentials(file string) Option { return func(s *settings) { s.credentials = file } }
+
+// WithLogin makes the client log in by itself, like RINGFENCE_USER and RINGFENCE_PASSWORD_FILE. It
+// reads the file again whenever the cluster refuses its token, so the password can change.
+func WithLogin(user, passwordFile string) Option {
+	return func(s *settings) { s.user, s.passwordFile = user, passwordFile }
+}
 
 // WithTimeout limits one request with its retries, but no wait. The default is 10 seconds, and
 // longer while keys are being transferred.
@@ -86,7 +93,11 @@ func newSettings(options []Option) (*settings, error) {
 		return nil, invalid("give both RINGFENCE_CERT and RINGFENCE_CERT_KEY, or neither")
 	case s.cert != "" && s.caCert == "":
 		return nil, invalid("a client certificate needs WithCACert or RINGFENCE_CACERT")
-	case s.credentials == "" && !s.isolated:
+	case s.credentials != "" && s.user+s.passwordFile != "":
+		return nil, invalid("give either WithCredentials or WithLogin")
+	case (s.user == "") != (s.passwordFile == ""):
+		return nil, invalid("a user (RINGFENCE_USER) and its password's file (RINGFENCE_PASSWORD_FILE) belong together")
+	case s.credentials == "" && s.user == "" && !s.isolated:
 		s.credentials = savedLogin(s.addresses)
 	}
 	return s, nil
@@ -98,10 +109,18 @@ func isPadding(r rune) bool {
 }
 
 func (s *settings) findFiles() error {
-	for name, file := range map[string]*string{
-		"RINGFENCE_CACERT": &s.caCert, "RINGFENCE_CREDENTIALS": &s.credentials,
-		"RINGFENCE_CERT": &s.cert, "RINGFENCE_CERT_KEY": &s.key,
-	} {
+	files := map[string]*string{"RINGFENCE_CACERT": &s.caCert, "RINGFENCE_CERT": &s.cert, "RINGFENCE_CERT_KEY": &s.key}
+	// WithLogin wins over the token's variable, and a token's file wins over the login's variables.
+	_, hasToken := os.LookupEnv("RINGFENCE_CREDENTIALS")
+	if s.user+s.passwordFile == "" && (hasToken || s.credentials != "") {
+		files["RINGFENCE_CREDENTIALS"] = &s.credentials
+	} else {
+		files["RINGFENCE_PASSWORD_FILE"] = &s.passwordFile
+		if s.user == "" && !s.isolated {
+			s.user = strings.TrimFunc(os.Getenv("RINGFENCE_USER"), isPadding)
+		}
+	}
+	for name, file := range files {
 		if value, isSet := os.LookupEnv(name); isSet && *file == "" && !s.isolated {
 			if *file = strings.TrimFunc(value, isPadding); *file == "" {
 				return invalid("%s is empty; name a file, or unset it", name)

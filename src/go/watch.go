@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -46,6 +47,7 @@ type watch struct {
 	isExact, snapshots bool
 	yield              func(Change, error) bool
 	resumes            turnstile
+	logsIn             bool
 	silence            silence
 	history            *history
 	// The first revision that the program hasn't seen, or 0 before the start.
@@ -59,7 +61,7 @@ type watch struct {
 // if the history was compacted or the cluster replaced, and the watch has no [WithSnapshot].
 func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes, silence: silence{factor: 3}}
+		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes, logsIn: c.login != nil, silence: silence{factor: 3}}
 		for _, option := range options {
 			option(w)
 		}
@@ -184,6 +186,11 @@ func (w *watch) explain(ctx context.Context, via *route, end *pb.WatchCanceled) 
 	case pb.WatchCanceled_REASON_COMPACTED, pb.WatchCanceled_REASON_SLOW:
 		if err := w.startOver(fmt.Sprint("history is compacted up to revision ", end.CompactedRevision)); err != nil {
 			return err
+		}
+	case pb.WatchCanceled_REASON_UNAVAILABLE:
+		// A member reports a new watch's stale token as an outage.
+		if w.logsIn && strings.Contains(end.Message, "the token ") {
+			return &RefusedError{Reason: "UNIDENTIFIED", Message: end.Message, code: codes.Unauthenticated}
 		}
 	case pb.WatchCanceled_REASON_INVALID:
 		// A read of the same keys tells a missing right or an old token from a bad argument.

@@ -16,6 +16,10 @@ export interface ClientOptions {
   certKey?: string;
   /** The path of a token. Default: RINGFENCE_CREDENTIALS, then the one of `ringfence login`. */
   credentials?: string;
+  /** With `passwordFile`, the client logs in by itself as this user. Default: RINGFENCE_USER. */
+  user?: string;
+  /** The path of the user's password. Default: RINGFENCE_PASSWORD_FILE. */
+  passwordFile?: string;
   /** Limits one request with its retries, but no wait for a lock or a change. Default: 10 000. */
   timeout?: number;
 }

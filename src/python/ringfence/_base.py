@@ -58,18 +58,22 @@ class BaseClient:
         cert: File | None = None,
         cert_key: File | None = None,
         credentials: File | None = None,
+        user: str | None = None,
+        password_file: File | None = None,
         timeout: Seconds | None = None,
     ) -> None:
         """Checks the settings. The client connects at its first call.
 
         Missing arguments come from RINGFENCE_ENDPOINTS, RINGFENCE_CACERT, RINGFENCE_CERT,
-        RINGFENCE_CERT_KEY and RINGFENCE_CREDENTIALS, then from `ringfence login`. `timeout` limits
-        one request with its retries, but no wait for a lock or a change. By default it is 10
-        seconds, and longer while a transfer progresses.
+        RINGFENCE_CERT_KEY, RINGFENCE_CREDENTIALS, RINGFENCE_USER and RINGFENCE_PASSWORD_FILE, then
+        from `ringfence login`. With `user` and `password_file`, the client logs in by itself.
+        `timeout` limits one request with its retries, but no wait for a lock or a change. By
+        default it is 10 seconds, and longer while a transfer progresses.
         """
         files = {"cacert": cacert, "cert": cert, "certKey": cert_key, "credentials": credentials}
+        files["passwordFile"] = password_file
         paths = {name: os.fsdecode(file) for name, file in files.items() if file is not None}
-        opened = run("connect", endpoints=endpoints, timeout=timeout, **paths)
+        opened = run("connect", endpoints=endpoints, user=user, timeout=timeout, **paths)
         self._settings = {**opened["settings"], "timeout": timeout}
         self._handles: dict[int, Handle] = {os.getpid(): opened["handle"]}
         process().add_client(self)

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use ringfence_client::{
     Client, Error,
-    environment::{Settings, endpoints, endpoints::Endpoints},
+    environment::{Login, Settings, endpoints, endpoints::Endpoints},
 };
 use tokio::{sync::oneshot, time::timeout};
 
@@ -70,23 +70,27 @@ impl Connections {
             cert_key: arguments.optional("certKey", file)?,
             credentials: arguments.optional("credentials", file)?,
         };
+        let mut login = Login::default();
+        login.user = arguments.optional("user", Arguments::text)?;
+        login.password_file = arguments.optional("passwordFile", password_file)?;
         let deadline = arguments.optional("timeout", Arguments::positive_duration)?;
         // The test kit's clients ignore the developer's environment variables.
         let is_isolated = arguments.flag("isolated")?;
         arguments.finish()?;
-        let mut settings = if is_isolated { given } else { given.or_environment().map_err(Error::from)? };
+        let (mut settings, mut login) =
+            if is_isolated { (given, login) } else { login.or_environment(given).map_err(Error::from)? };
         // Make the paths absolute: the client rereads these files later, and a daemon may have
         // changed its working directory by then.
         let files = [&mut settings.cacert, &mut settings.cert, &mut settings.cert_key, &mut settings.credentials];
-        for path in files.into_iter().flatten().filter(|path| path.exists()) {
+        for path in files.into_iter().chain([&mut login.password_file]).flatten().filter(|path| path.exists()) {
             *path = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
         }
-        let mut builder = settings.builder().map_err(Error::from)?.without_lease_thread();
+        let mut builder = login.builder(&settings).map_err(Error::from)?.without_lease_thread();
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }
         let connection = Arc::new(self.register(builder.build()?));
-        Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings))]))
+        Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings, login))]))
     }
 
     fn register(&self, client: Client) -> Connection {
@@ -129,11 +133,13 @@ pub fn null_if_closed(failure: Failure) -> Result<Value> {
     if failure.code == Failure::closed().code { Ok(Value::Null) } else { Err(failure) }
 }
 
-fn describe(settings: Settings) -> Value {
+fn describe(settings: Settings, login: Login) -> Value {
     let path = |path: Option<PathBuf>| path.map(|path| path.display().to_string()).into();
     Value::map([
         ("endpoints", settings.urls().0.into()),
-        ("credentials", path(settings.token_file())),
+        ("credentials", path(settings.token_file().filter(|_| login.user.is_none()))),
+        ("user", login.user.into()),
+        ("passwordFile", path(login.password_file)),
         ("cacert", path(settings.cacert)),
         ("cert", path(settings.cert)),
         ("certKey", path(settings.cert_key)),
@@ -150,6 +156,12 @@ fn members(arguments: &mut Arguments, name: &str) -> Result<Endpoints> {
         other => text(other)?,
     };
     endpoints::parse(&list).map_err(|error| Failure::invalid(error.to_string()))
+}
+
+/// The value may be the password itself, so the message repeats no part of it.
+fn password_file(arguments: &mut Arguments, name: &str) -> Result<PathBuf> {
+    let typed = arguments.text(name)?;
+    ringfence_input::typed::file(typed.as_ref()).map_err(|_| Failure::invalid("the password's file must be a path"))
 }
 
 fn file(arguments: &mut Arguments, name: &str) -> Result<PathBuf> {

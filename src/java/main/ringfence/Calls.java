@@ -41,6 +41,10 @@ final class Calls {
   final Ending open = new Ending();
 
   final TokenFile token;
+
+  /** Null unless the client logs in by itself. */
+  private final Login login;
+
   private final ExecutorService tasks = Executors.newCachedThreadPool(job -> daemon("task", job));
 
   /** Repeats calls and resumes streams. It never blocks, and runs none of the program's code. */
@@ -50,14 +54,18 @@ final class Calls {
 
   final Turnstile resumes = new Turnstile(timer);
 
-  Calls(Router router, TokenFile token, Duration timeout, boolean isTimeoutFirm) {
+  Calls(Router router, TokenFile token, Login login, Duration timeout, boolean isTimeoutFirm) {
     this.router = router;
     this.token = token;
+    this.login = login;
     this.timeout = timeout;
     this.isTimeoutFirm = isTimeoutFirm;
     timer.setRemoveOnCancelPolicy(true);
     spawn(() -> router.run(this));
     spawn(router.lookout::run);
+    if (login != null) {
+      spawn(() -> login.run(this));
+    }
   }
 
   static Thread daemon(String name, Runnable job) {
@@ -119,8 +127,9 @@ final class Calls {
   /** Like {@link #retry}, for requests that don't wait. It gives up attempts that may be stuck. */
   <T> T retryBriefly(Limit limit, Attempt<T> attempt) throws InterruptedException {
     var tries = new AtomicInteger();
-    return retry(
+    return repeat(
         limit,
+        false,
         (route, bound) -> {
           Duration patience = Route.patience(tries.getAndIncrement());
           return attempt.run(
@@ -130,11 +139,16 @@ final class Calls {
 
   /** Repeats the attempt until it succeeds, the cluster refuses it, or the limit is over. */
   <T> T retry(Limit limit, Attempt<T> attempt) throws InterruptedException {
+    return repeat(limit, true, attempt);
+  }
+
+  private <T> T repeat(Limit limit, boolean isWait, Attempt<T> attempt)
+      throws InterruptedException {
     router.openCalls.incrementAndGet();
     try {
       String problem = "no answer";
       int failures = 0;
-      for (Route route = router.route(limit); route != null; route = router.route(limit)) {
+      for (Route route = route(limit, isWait); route != null; route = route(limit, isWait)) {
         String used = token.current();
         Limit bound = limit.and(route.ending());
         Limit young = Limit.of(Router.PING_INTERVAL);
@@ -142,7 +156,9 @@ final class Calls {
           return attempt.run(route, bound);
         } catch (StatusRuntimeException error) {
           Failure failure = Failure.of(error);
-          if (!isWorthRetrying(failure, used)) {
+          if (replacesToken(failure, used)) {
+            continue;
+          } else if (!isWorthRetrying(failure, used)) {
             throw failure.toException();
           }
           if (!bound.isOver()) {
@@ -162,6 +178,27 @@ final class Calls {
     }
   }
 
+  boolean logsIn() {
+    return login != null;
+  }
+
+  /** Returns whether the failure is the refusal of this token, and the client logs in again. */
+  boolean replacesToken(Failure failure, String used) {
+    if (!logsIn() || !failure.isStaleLogin()) {
+      return false;
+    }
+    login.noteRefusal(used);
+    return true;
+  }
+
+  /** Waits for the login and for a member. Returns null if the limit is over first. */
+  private Route route(Limit limit, boolean isWait) throws InterruptedException {
+    if (login != null && !login.await(limit, isWait)) {
+      throw whyOver(limit, "the client isn't logged in yet");
+    }
+    return router.route(limit);
+  }
+
   private boolean isWorthRetrying(Failure failure, String usedToken) {
     return failure.isTransient() || failure.isForbidden() && !token.reload().equals(usedToken);
   }
@@ -175,12 +212,16 @@ final class Calls {
         Kind.UNAVAILABLE, "the cluster is unavailable: " + (trouble.isEmpty() ? problem : trouble));
   }
 
-  /** Like {@link #retryBriefly}, but without a thread. It fails with the last gRPC error. */
-  <T> CompletableFuture<T> retryAsync(Limit limit, Function<Route, CompletableFuture<T>> attempt) {
+  /**
+   * Like {@link #retryBriefly}, but without a thread. It fails with the last gRPC error. Only with
+   * {@code mayLogIn} does a refused token cause a new login.
+   */
+  <T> CompletableFuture<T> retryAsync(
+      Limit limit, boolean mayLogIn, Function<Route, CompletableFuture<T>> attempt) {
     var result = new CompletableFuture<T>();
     router.openCalls.incrementAndGet();
     result.whenComplete((value, error) -> router.openCalls.decrementAndGet());
-    tryAsync(limit, attempt, result, 0);
+    tryAsync(limit, mayLogIn, attempt, result, 0);
     return result;
   }
 
@@ -198,6 +239,7 @@ final class Calls {
 
   private <T> void tryAsync(
       Limit limit,
+      boolean mayLogIn,
       Function<Route, CompletableFuture<T>> attempt,
       CompletableFuture<T> result,
       int failures) {
@@ -214,13 +256,18 @@ final class Calls {
         (value, error) -> {
           if (error == null) {
             result.complete(value);
-          } else if (limit.isOver() || !isWorthRetrying(Failure.of(error), used)) {
+            return;
+          }
+          Failure failure = Failure.of(error);
+          boolean awaitsLogin =
+              mayLogIn && login != null && failure.isStaleLogin() && login.noteRefusal(used);
+          if (limit.isOver() || !awaitsLogin && !isWorthRetrying(failure, used)) {
             result.completeExceptionally(error);
           } else {
             router.doubt();
             after(
                 Limit.backoff(failures).toNanos(),
-                () -> tryAsync(limit, attempt, result, failures + 1));
+                () -> tryAsync(limit, mayLogIn, attempt, result, failures + 1));
           }
         });
   }

@@ -80,6 +80,10 @@ record Failure(Status.Code code, String reason, String message) {
     };
   }
 
+  boolean isStaleLogin() {
+    return reason.equals("UNIDENTIFIED");
+  }
+
   boolean isForbidden() {
     return code == Status.Code.PERMISSION_DENIED || code == Status.Code.UNAUTHENTICATED;
   }

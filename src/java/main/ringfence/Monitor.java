@@ -227,14 +227,18 @@ final class Monitor {
     }
   }
 
-  private static void validate(Lock lock, Route route, Limit limit) throws InterruptedException {
+  private void validate(Lock lock, Route route, Limit limit) throws InterruptedException {
     var request =
         LockValidateRequest.newBuilder().setName(lock.claim.getName()).setToken(lock.token());
+    String token = calls.token.current();
     try {
       if (!route.call(Rpc.VALIDATE, request.build(), limit).getOwner()) {
         lock.revoke();
       }
     } catch (StatusRuntimeException error) {
+      if (calls.replacesToken(Failure.of(error), token)) {
+        return;
+      }
       // A right that one lock has lost must not keep the others from being checked.
       if (!Failure.of(error).isForbidden()) {
         throw error;

@@ -11,6 +11,9 @@ import io.grpc.StatusRuntimeException;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import ringfence.v1.AccessGrpc;
+import ringfence.v1.AccessOuterClass.AccessLoginRequest;
+import ringfence.v1.AccessOuterClass.AccessLoginResponse;
 import ringfence.v1.ClusterGrpc;
 import ringfence.v1.ClusterOuterClass.ClusterMembersRequest;
 import ringfence.v1.ClusterOuterClass.ClusterMembersResponse;
@@ -48,6 +51,8 @@ import ringfence.v1.WatchOuterClass.WatchResponse;
 record Rpc<Q, A>(MethodDescriptor<Q, A> method, Function<A, ResponseHeader> header) {
   static final Rpc<ClusterMembersRequest, ClusterMembersResponse> MEMBERS =
       new Rpc<>(ClusterGrpc.getMembersMethod(), ClusterMembersResponse::getHeader);
+  static final Rpc<AccessLoginRequest, AccessLoginResponse> LOGIN =
+      new Rpc<>(AccessGrpc.getLoginMethod(), AccessLoginResponse::getHeader);
   static final Rpc<SessionOpenRequest, SessionOpenResponse> OPEN =
       new Rpc<>(SessionGrpc.getOpenMethod(), SessionOpenResponse::getHeader);
   static final Rpc<SessionRenewRequest, SessionRenewResponse> RENEW =

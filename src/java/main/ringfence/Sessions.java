@@ -127,6 +127,7 @@ final class Sessions {
     var renewal =
         calls.retryAsync(
             limit,
+            false,
             route -> {
               sent.set(Session.Moment.now());
               return bypasses
@@ -216,6 +217,7 @@ final class Sessions {
     var call =
         calls.retryAsync(
             Limit.until(),
+            true,
             route -> {
               attempts.incrementAndGet();
               return route.sendWithCause(Rpc.CLOSE, request, cause);

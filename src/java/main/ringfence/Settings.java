@@ -2,6 +2,7 @@ package ringfence;
 
 import java.lang.management.ManagementFactory;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -26,6 +27,7 @@ public final class Settings {
   private Map<String, String> environment = System.getenv();
   private final Map<String, Path> files = new HashMap<>();
   private String endpoints;
+  private String user;
   private String owner;
   private Duration timeout = Duration.ofSeconds(10);
   private boolean isTimeoutFirm;
@@ -54,6 +56,16 @@ public final class Settings {
   /** Names a file with a token, like RINGFENCE_CREDENTIALS. */
   public Settings credentials(Path file) {
     files.put("RINGFENCE_CREDENTIALS", Objects.requireNonNull(file, "file"));
+    return this;
+  }
+
+  /**
+   * Makes the client log in by itself, like RINGFENCE_USER and RINGFENCE_PASSWORD_FILE. It reads
+   * the file again whenever the cluster refuses its token, so the password can change.
+   */
+  public Settings login(String name, Path passwordFile) {
+    user = Objects.requireNonNull(name, "name");
+    files.put("RINGFENCE_PASSWORD_FILE", Objects.requireNonNull(passwordFile, "passwordFile"));
     return this;
   }
 
@@ -100,12 +112,47 @@ public final class Settings {
     require((cert == null) == (key == null), "give RINGFENCE_CERT and RINGFENCE_CERT_KEY together");
     require(cert == null || ca != null, "a client certificate needs caCert or RINGFENCE_CACERT");
     List<String> addresses = addresses(ca != null);
-    Path tokenFile = file("RINGFENCE_CREDENTIALS");
-    var token = new TokenFile(tokenFile != null ? tokenFile : savedLogin(addresses));
+    PasswordFile password = password();
+    var token = new TokenFile(password == null ? tokenFile(addresses) : null);
+    Login login = password == null ? null : new Login(password, token);
     var router = new Router(addresses, new TlsFiles(ca, cert, key), token);
     String process =
         owner != null ? owner : "java " + ManagementFactory.getRuntimeMXBean().getName();
-    return new Ringfence(new Calls(router, token, timeout, isTimeoutFirm), process);
+    return new Ringfence(new Calls(router, token, login, timeout, isTimeoutFirm), process);
+  }
+
+  /**
+   * Returns null unless the client logs in by itself. {@link #login} wins over the token's
+   * variable, and a token's file wins over the login's variables.
+   */
+  private PasswordFile password() {
+    require(
+        user == null || !files.containsKey("RINGFENCE_CREDENTIALS"),
+        "call either credentials or login");
+    if (user == null && file("RINGFENCE_CREDENTIALS") != null) {
+      return null;
+    }
+    String name = user != null ? user : unpadded(environment.getOrDefault("RINGFENCE_USER", ""));
+    Path path;
+    try {
+      path = file("RINGFENCE_PASSWORD_FILE");
+    } catch (InvalidPathException quotesTheValue) {
+      throw new IllegalArgumentException("RINGFENCE_PASSWORD_FILE must be the path of a file");
+    }
+    require(
+        name.isEmpty() == (path == null),
+        "a user (RINGFENCE_USER) and its password's file (RINGFENCE_PASSWORD_FILE)"
+            + " belong together");
+    return path == null ? null : new PasswordFile(name, path);
+  }
+
+  private Path tokenFile(List<String> addresses) {
+    Path given = file("RINGFENCE_CREDENTIALS");
+    return given != null ? given : savedLogin(addresses);
+  }
+
+  private static String unpadded(String value) {
+    return value.replaceAll("^[" + PADDING + "]+|[" + PADDING + "]+$", "");
   }
 
   static void require(boolean condition, String message) {
@@ -130,8 +177,7 @@ public final class Settings {
     if (files.containsKey(variable) || !environment.containsKey(variable)) {
       return files.get(variable);
     }
-    String path =
-        environment.get(variable).replaceAll("^[" + PADDING + "]+|[" + PADDING + "]+$", "");
+    String path = unpadded(environment.get(variable));
     require(!path.isEmpty(), variable + " is empty; name a file, or unset it");
     return path.startsWith("~/") ? Path.of(home(), path.substring(2)) : Path.of(path);
   }

@@ -11,7 +11,7 @@ import java.util.concurrent.TimeUnit;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
-/** Follows a file with a bearer token. Without a file, the token is empty. */
+/** Follows a file with a bearer token. Without a file, it has the login's token, or none. */
 final class TokenFile {
   private static final Logger LOG = LoggerFactory.getLogger(TokenFile.class);
   private static final Metadata.Key<String> AUTHORIZATION =
@@ -55,17 +55,22 @@ final class TokenFile {
   synchronized String reload() {
     readAt = System.nanoTime();
     try {
-      token = read();
+      token = file == null ? token : read();
     } catch (IllegalArgumentException error) {
       LOG.warn("keeping the last token: {}", error.getMessage());
     }
     return token;
   }
 
+  synchronized void set(String given) {
+    token = given;
+  }
+
   Metadata headers() {
     var headers = new Metadata();
-    if (file != null) {
-      headers.put(AUTHORIZATION, "Bearer " + current());
+    String bearer = current();
+    if (!bearer.isEmpty()) {
+      headers.put(AUTHORIZATION, "Bearer " + bearer);
     }
     return headers;
   }

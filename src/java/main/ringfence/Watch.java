@@ -152,11 +152,13 @@ public final class Watch {
     /** Turns the member's end of a watch into an error, which is transient if it can resume. */
     private void explain(WatchCanceled end, Route route, Limit limit) throws InterruptedException {
       var reason = end.getReason();
-      if (reason == WatchCanceled.Reason.REASON_INVALID) {
+      // A member reports a new watch's stale token as an outage.
+      boolean needsLogin = calls.logsIn() && end.getMessage().contains("the token ");
+      if (reason == WatchCanceled.Reason.REASON_INVALID || needsLogin) {
         // A read of the same keys tells a missing right or an old token from a bad argument.
         var read = RangeRequest.newBuilder().setKey(create.getKey()).setPrefix(create.getPrefix());
         route.call(Rpc.RANGE, read.setCountOnly(true).build(), limit);
-        if (!isCreated) {
+        if (!isCreated && !needsLogin) {
           throw new IllegalArgumentException(end.getMessage());
         }
       } else if (reason == WatchCanceled.Reason.REASON_COMPACTED

@@ -123,7 +123,7 @@ impl Access {
     pub async fn login(&self, user: &str, password: &str, life: Duration) -> Result<String> {
         let (user, password, life_ms) = (user.to_owned(), password.to_owned(), millis(life));
         let request = v1::AccessLoginRequest { user, password, life_ms };
-        Ok(self.client.call(self.client.read("log in"), request).await?.body.token)
+        Ok(self.client.call(self.client.read("log in").with_password(), request).await?.body.token)
     }
 
     /// Returns this client's identity and roles.
@@ -206,7 +206,9 @@ impl Access {
     pub async fn change_password(&self, name: &str, present: &str, password: &str) -> Result<()> {
         let (password, present_password) = (Some(password.to_owned()), Some(present.to_owned()));
         let request = v1::AccessPutUserRequest { password, present_password, ..existing_user(name) };
-        self.change("change password", request).await
+        let plan = self.client.write("change password", Safety::Once).with_password();
+        self.client.call(plan, request).await?;
+        Ok(())
     }
 
     /// Removes a user.

@@ -150,8 +150,18 @@ impl Follower {
         }
     }
 
+    async fn fail(self, error: Error) {
+        match self.ready {
+            Some(ready) => drop(ready.send(Err(error))),
+            None => drop(self.items.send(Err(error)).await),
+        }
+    }
+
     async fn follow(mut self) {
         loop {
+            if let Err(error) = self.dispatcher.logged_in(None).await {
+                return self.fail(error).await;
+            }
             // A caller waits for a new watch, so it goes ahead of those that resume.
             let turn = if self.ready.is_some() { None } else { self.dispatcher.turnstile.turn().await };
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
@@ -170,6 +180,17 @@ impl Follower {
             };
             let begun = Instant::now();
             let end = match self.follow_at(&address, turn).await {
+                StreamEnd::Failed(Error::Refused { reason, message, .. })
+                    if reason == "INVALID_ARGUMENT"
+                        && Box::pin(self.dispatcher.may_lack_token(&address, begun)).await =>
+                {
+                    StreamEnd::Broken(Trouble { message, ..Trouble::default() })
+                }
+                // A member reports a new watch's stale token as an outage.
+                StreamEnd::Broken(trouble) if trouble.message.contains("the token ") => {
+                    Box::pin(self.dispatcher.may_lack_token(&address, begun)).await;
+                    StreamEnd::Broken(trouble)
+                }
                 StreamEnd::Failed(error) => {
                     let verdict = self.dispatcher.with_renewed_token(Verdict::Final(error), begun);
                     self.dispatcher.verified(&address, verdict).await.into()
@@ -178,13 +199,7 @@ impl Follower {
             };
             match end {
                 StreamEnd::Unread => return,
-                StreamEnd::Failed(error) => {
-                    match self.ready.take() {
-                        Some(ready) => drop(ready.send(Err(error))),
-                        None => drop(self.items.send(Err(error)).await),
-                    }
-                    return;
-                }
+                StreamEnd::Failed(error) => return self.fail(error).await,
                 StreamEnd::Restart => (self.position, self.witness) = (Position::Start, None),
                 StreamEnd::Broken(trouble) => {
                     tracing::debug!(%address, message = %trouble.message, "the watch resumes on another member");

@@ -98,6 +98,11 @@ impl Dispatcher {
             return Err(attempts.failure(Error::Unavailable { message }));
         }
         loop {
+            if !plan.has_password
+                && let Err(error) = self.logged_in(Some(plan.deadline)).await
+            {
+                return Err(if attempts.unknown { attempts.give_up() } else { attempts.failure(error) });
+            }
             let Some(address) = attempts.next_member().await else {
                 return Err(attempts.give_up());
             };
@@ -260,7 +265,11 @@ impl<'a> Attempts<'a> {
 
     /// Records a failed attempt. Returns an error if the call must not be retried.
     fn record_failure(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
-        let (trouble, unknown) = match self.dispatcher.with_renewed_token(verdict, self.attempted) {
+        let verdict = match self.plan.has_password {
+            true => verdict,
+            false => self.dispatcher.with_renewed_token(verdict, self.attempted),
+        };
+        let (trouble, unknown) = match verdict {
             Verdict::Final(error) => return Err(self.failure(error)),
             Verdict::NotDone(trouble) => (trouble, false),
             Verdict::Unknown(trouble) => (trouble, true),

@@ -18,6 +18,7 @@ use super::{
     backoff::RetryPolicy,
     binding::{Binding, Known, Origin},
     error::{Error, Result},
+    login::Login,
     pulse::Pulse,
     random::random_below,
     router::{Router, Toward},
@@ -35,6 +36,7 @@ const LOOKUP_POLL: Duration = Duration::from_millis(2);
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
     pub(crate) turnstile: Turnstile,
+    pub(super) login: Option<Login>,
     dialer: Dialer,
     locals: PerRuntime<Local>,
     /// Wakes the task that renews sessions, when the client has moved to another cluster.
@@ -75,7 +77,8 @@ impl Dispatcher {
     /// Creates a dispatcher for these endpoints.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid endpoint or an empty list.
+    /// [`Error::InvalidArgument`] for an invalid endpoint, an empty list, or a password's file
+    /// that can't be read.
     pub(crate) fn new(endpoints: &[String], dialer: Dialer, retry: RetryPolicy) -> Result<Self> {
         let skips_discovery = dialer.skips_discovery();
         let seeds: Result<Vec<Address>, String> =
@@ -91,6 +94,7 @@ impl Dispatcher {
             turnstile: Turnstile::new(),
             moved: Notify::new(),
             leader_named: Notify::new(),
+            login: Login::new(dialer.credentials())?,
             dialer,
             locals: PerRuntime::new(),
             router: Mutex::new(Router::new(seeds, home)),
@@ -257,9 +261,15 @@ impl Dispatcher {
     }
 
     /// Turns a refused login into a failed attempt, if the token's file has a newer token than the
-    /// attempt that began at `begun` had.
+    /// attempt that began at `begun` had, or if the client logs in by itself.
     pub(crate) fn with_renewed_token(&self, verdict: Verdict, begun: SharedInstant) -> Verdict {
-        let is_renewed = || self.dialer.credentials().is_some_and(|credentials| credentials.reread(begun));
+        let is_renewed = || match &self.login {
+            Some(login) => {
+                login.note_refusal(begun);
+                true
+            }
+            None => self.dialer.credentials().is_some_and(|credentials| credentials.reread(begun)),
+        };
         match verdict {
             Verdict::Final(error) if error.is_login_refused() && is_renewed() => {
                 Verdict::NotDone(Trouble { message: error.to_string(), ..Trouble::default() })

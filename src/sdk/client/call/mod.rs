@@ -8,7 +8,7 @@
 //! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
 //! `indirect` deals with proxies and balancers. `runtimes` gives each tokio runtime its own
 //! connections, and `pulse` shows whether a runtime still runs. `succession` notices that a silent
-//! leader has a successor.
+//! leader has a successor. `login` and `logging_in` keep a client with a password logged in.
 
 mod attempts;
 mod backoff;
@@ -22,6 +22,8 @@ mod freshness;
 mod health;
 mod ids;
 mod indirect;
+mod logging_in;
+mod login;
 mod panics;
 mod patience;
 mod plan;

@@ -44,6 +44,8 @@ pub(crate) struct Plan {
     /// once.
     pub(crate) last_round: Instant,
     pub(crate) subject: Subject,
+    /// The call carries a password. It needs no token, and its refusal says nothing about one.
+    pub(crate) has_password: bool,
 }
 
 impl Plan {
@@ -56,6 +58,7 @@ impl Plan {
             is_firm: true,
             last_round: deadline,
             subject: Subject::default(),
+            has_password: false,
         }
     }
 
@@ -74,6 +77,10 @@ impl Plan {
             self.deadline = self.deadline.min(now + left.max(ANSWER_TIME_MIN));
         }
         self
+    }
+
+    pub(crate) fn with_password(self) -> Self {
+        Self { has_password: true, ..self }
     }
 
     pub(crate) fn about(mut self, session: u64, token: u64) -> Self {

@@ -19,27 +19,8 @@ use crate::{
 /// Maximum size of a PEM input, so that an endless stream such as `/dev/zero` can't exhaust memory.
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
-impl Client {
-    /// Makes a client that finds the cluster as the command line does: see [`Settings`] for the
-    /// variables. The client doesn't connect until its first call.
-    ///
-    /// ```no_run
-    /// # use ringfence_client::*;
-    /// # async fn example() -> Result<()> {
-    /// let client = Client::from_environment()?;
-    /// client.kv().put("greeting", "hello").await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
-    pub fn from_environment() -> Result<Self> {
-        Settings::default().or_environment()?.builder()?.build()
-    }
-}
-
-/// How to reach a cluster. Use it instead of [`Client::from_environment`] to override a variable or
-/// to set further options on the [`ClientBuilder`].
+/// How to reach a cluster. Use it with a [`Login`](super::Login) instead of
+/// [`Client::from_environment`] to override a variable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// `RINGFENCE_ENDPOINTS`: the members. The default is the local cluster.
@@ -71,6 +52,12 @@ pub enum SettingsError {
     /// A certificate is given without its key, or a key without its certificate.
     #[error("a certificate (RINGFENCE_CERT) and its key (RINGFENCE_CERT_KEY) belong together: give both, or neither")]
     IncompleteIdentity,
+    /// A user is given without a password's file, or the other way round.
+    #[error("a user (RINGFENCE_USER) and its password's file (RINGFENCE_PASSWORD_FILE) belong together")]
+    IncompleteLogin,
+    /// A token's file is given beside a user or a password's file.
+    #[error("give either a token's file (`credentials`), or a user and its password's file")]
+    TokenAndPassword,
     /// A file or pipe can't be read.
     #[error("{}: {source}", file.display())]
     Unreadable {
@@ -96,7 +83,7 @@ impl Settings {
         self.or_variables(|name| std::env::var_os(name))
     }
 
-    fn or_variables(mut self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Self, SettingsError> {
+    pub(super) fn or_variables(mut self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Self, SettingsError> {
         let name = "RINGFENCE_ENDPOINTS";
         if let (None, Some(list)) = (&self.endpoints, variable(name)) {
             let parsed = endpoints::parse(&list.to_string_lossy());

@@ -144,6 +144,7 @@ impl QueueWait<'_> {
     ) -> Result<Q::Answer, Verdict> {
         let subject = Subject { session: self.session.id(), token: 0 };
         let dispatcher = self.client.dispatcher();
+        dispatcher.logged_in(None).await.map_err(Verdict::Final)?;
         dispatcher.admit(&address).await.map_err(Verdict::NotDone)?;
         let begun = std::time::Instant::now();
         match dispatcher.member(&address).wait(request, timeout).await {

@@ -131,10 +131,11 @@ impl ClientBuilder {
     /// member can be reached. The client works in any tokio runtime, and in several at once.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid endpoint, for unusable TLS files, and for
-    /// `https://` without TLS. [`Error::Unavailable`] if the system refuses a thread.
+    /// [`Error::InvalidArgument`] for an invalid endpoint, for unusable TLS or password files, and
+    /// for `https://` without TLS. [`Error::Unavailable`] if the system refuses a thread.
     pub fn build(self) -> Result<Client> {
-        let dialer = Dialer::new(self.connect_timeout, self.tls, self.credentials, self.traces);
+        let credentials = self.credentials.map(Credentials::for_new_client);
+        let dialer = Dialer::new(self.connect_timeout, self.tls, credentials, self.traces);
         let dialer = dialer.map_err(|message| Error::InvalidArgument { message })?;
         let dispatcher = Arc::new(Dispatcher::new(&self.endpoints, dialer, self.retry)?);
         let (cleanups, cleanups_due) = mpsc::unbounded_channel();
@@ -142,6 +143,9 @@ impl ClientBuilder {
         let renewer = Renewer::new(dispatcher.clone(), commands_due, cleanups.downgrade(), self.max_blocking);
         self.renewals.spawn(cleanup::run(dispatcher.clone(), cleanups_due))?;
         self.renewals.spawn(renewer.run())?;
+        if let Some(task) = dispatcher.login_task() {
+            self.renewals.spawn(task)?;
+        }
         let home = dispatcher.pulse();
         let process = matches!(self.renewals, Renewals::OnThread).then(std::process::id);
         Ok(Client {

@@ -231,6 +231,7 @@ impl Renewer {
         }
         let (sender, receiver) = mpsc::channel(16);
         let opened = Instant::now();
+        let begun = Moment::now();
         self.send_due(address, &sender);
         let mut answers = self.open(address, receiver);
         loop {
@@ -251,7 +252,7 @@ impl Renewer {
                         Err(trouble) => return StreamEnd::Broken(trouble),
                     },
                     Ok(None) => return StreamEnd::Broken(Trouble::member("the stream of renewals ended")),
-                    Err(status) => return StreamEnd::Broken(trouble_of(&self.dispatcher, &status)),
+                    Err(status) => return StreamEnd::Broken(trouble_of(&self.dispatcher, &status, begun)),
                 },
                 () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
                 Some((member, sent, answer)) = self.late.next() => {
@@ -431,8 +432,8 @@ async fn check_origin(
     }
 }
 
-fn trouble_of(dispatcher: &Dispatcher, status: &Status) -> Trouble {
-    match dispatcher.with_renewed_token(classify(status, Subject::default()), Moment::now().instant) {
+fn trouble_of(dispatcher: &Dispatcher, status: &Status, begun: Moment) -> Trouble {
+    match dispatcher.with_renewed_token(classify(status, Subject::default()), begun.instant) {
         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => trouble,
         Verdict::Final(error) => Trouble::member(error.to_string()),
     }

@@ -10,6 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 
+use super::password::PasswordFile;
+
 /// The time between two reads of a token file, while the cluster accepts the token.
 const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
@@ -22,6 +24,7 @@ const MACHINE_TOKEN_PREFIX: &str = "Bearer rfm.";
 #[derive(Clone)]
 pub struct Credentials {
     file: Option<PathBuf>,
+    password: Option<PasswordFile>,
     current: Arc<Mutex<Current>>,
 }
 
@@ -49,13 +52,35 @@ impl Credentials {
     /// Uses a fixed token.
     pub fn token(token: impl AsRef<str>) -> Self {
         let current = Current { value: value(token.as_ref()), ..Current::default() };
-        Self { file: None, current: Arc::new(Mutex::new(current)) }
+        Self { file: None, password: None, current: Arc::new(Mutex::new(current)) }
     }
 
     /// Uses the token in a file. The client rereads the file every few seconds, and whenever the
     /// cluster refuses the token. So the token can be renewed while the client runs.
     pub fn token_file(path: impl Into<PathBuf>) -> Self {
-        Self { file: Some(path.into()), current: Arc::default() }
+        Self { file: Some(path.into()), password: None, current: Arc::default() }
+    }
+
+    /// Makes the client log in by itself, with the password in a file: at its first call, about
+    /// once a day, and whenever the cluster refuses its token. It reads the file again each time,
+    /// so the password can change while the client runs.
+    pub fn password_file(user: impl Into<String>, path: impl Into<PathBuf>) -> Self {
+        let password = PasswordFile { user: user.into(), path: path.into() };
+        Self { file: None, password: Some(password), current: Arc::default() }
+    }
+
+    /// Returns the credentials for a new client. A login's token must never reach the cluster of
+    /// another client, so clients don't share it.
+    pub(crate) fn for_new_client(self) -> Self {
+        if self.password.is_some() { Self { current: Arc::default(), ..self } } else { self }
+    }
+
+    pub(crate) fn password(&self) -> Option<&PasswordFile> {
+        self.password.as_ref()
+    }
+
+    pub(crate) fn set_token(&self, token: &str) {
+        self.current.lock().set(value(token));
     }
 
     /// Whether this is a machine token, which is accepted only by the member that issued it.
@@ -99,7 +124,8 @@ impl Credentials {
 impl fmt::Debug for Credentials {
     /// Formats the credentials without the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("file", &self.file).finish_non_exhaustive()
+        let user = self.password.as_ref().map(|password| &password.user);
+        f.debug_struct("Credentials").field("file", &self.file).field("user", &user).finish_non_exhaustive()
     }
 }
 

@@ -19,6 +19,8 @@ mod header;
 mod links;
 mod member;
 mod millis;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated clients send no credentials"))]
+mod password;
 mod pool;
 mod progress;
 mod requests;
@@ -35,6 +37,7 @@ pub(crate) use header::HasHeader;
 pub(crate) use links::is_unsent;
 pub(crate) use member::{LongCall, Member};
 pub(crate) use millis::millis;
+pub(crate) use password::PasswordFile;
 pub(crate) use pool::Pool;
 pub(crate) use progress::Progress;
 pub(crate) use requests::{MESSAGE_BYTES_MAX, UnaryRequest};

@@ -172,6 +172,10 @@ impl ObserverTask {
         let mut backoff = Backoff::new(&self.dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
         loop {
+            if let Err(error) = self.dispatcher.logged_in(None).await {
+                let _ = self.views.send(Err(error)).await;
+                return;
+            }
             let turn = if self.last.is_none() { None } else { self.dispatcher.turnstile.turn().await };
             let Some(address) = self.dispatcher.pick(Toward::Home, &tried) else {
                 drop(turn);
