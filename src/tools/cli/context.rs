@@ -149,6 +149,11 @@ impl Context {
         Some(self.builder.clone().only_at(endpoint).build().ok()?.with_deadline(self.timeout.min(STATUS_TIMEOUT)))
     }
 
+    /// Makes a client that sends this token.
+    pub fn with_token(&self, token: &str) -> Result<Client, Failure> {
+        Ok(self.builder.clone().credentials(ringfence_client::Credentials::token(token)).build()?)
+    }
+
     /// Returns a client with a short deadline, for requests that don't justify a long wait.
     pub fn impatient(&self) -> Client {
         self.client.with_deadline(self.timeout.min(STATUS_TIMEOUT))

@@ -9,4 +9,5 @@ mod inputs;
 mod local_cluster;
 mod once;
 mod output;
+mod renewal;
 mod stopping;

@@ -38,7 +38,8 @@ pub struct LoginArgs {
     /// Write the token to this file, `-` for standard output, instead of saving the login.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Keep running, and replace the token whenever a third of its lifetime is left.
+    /// Keep running, and replace the token whenever a third of its lifetime is left, or the
+    /// cluster refuses it, as after a new password. Waits for a cluster that is down.
     #[arg(long, requires = "password_file")]
     pub renew: bool,
 }

@@ -19,7 +19,11 @@ use crate::tokens::{self, Token};
 const ADMIN: &str = "admin";
 /// Shortest interval between two checks of whether a token needs to be renewed.
 const RENEWAL_POLL_MIN: Duration = Duration::from_millis(100);
-const RENEWAL_POLL_MAX: Duration = Duration::from_secs(60);
+/// Longest such interval. Each check asks the cluster whether it still accepts the token.
+const RENEWAL_POLL_MAX: Duration = Duration::from_secs(10);
+/// A wrong password is dear for a member to check, so a failed login waits for this many intervals,
+/// unless the cluster was unavailable.
+const REFUSAL_POLLS: u32 = 3;
 /// Maximum size of a password file. A larger file surely doesn't contain just a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
@@ -255,45 +259,62 @@ fn rights_of(verb: Verb) -> Rights {
     }
 }
 
-/// Logs in. With `--renew`, keeps running and replaces the token before it expires.
+/// Logs in. With `--renew`, keeps running and replaces the token before it expires, and when the
+/// cluster refuses it.
 pub async fn login(context: &Context, args: LoginArgs) -> Done {
-    let mut token = log_in(context, &args).await?;
     if !args.renew {
-        return Ok(exit::DONE);
+        return log_in(context, &args).await.map(|_| exit::DONE);
     }
+    // A mistake ends the first login, but an outage doesn't: the cluster may still be starting.
+    let mut text = loop {
+        match log_in(context, &args).await {
+            Err(failure) if is_outage(&failure) => context.output.warn(&format!("no token yet: {}", failure.message)),
+            first => break first?,
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    };
     loop {
-        let Some(current) = &token else {
+        let Some(current) = Token::read(&text) else {
             return Err(Failure::new(exit::INTERNAL, "PROTOCOL", "the token has no expiry time"));
         };
         let life = current.left();
         // Tokens expire by the wall clock, but timers pause while the machine is suspended. So the
         // loop polls the clock instead of sleeping once.
         let poll_period = (life / 20).clamp(RENEWAL_POLL_MIN, RENEWAL_POLL_MAX);
+        let access = context.with_token(&text)?.with_deadline(poll_period).access();
         while current.left() > life / 3 {
             tokio::time::sleep(poll_period).await;
-        }
-        token = loop {
-            match log_in(context, &args).await {
-                Ok(next) => break next,
-                Err(failure) => context.output.warn(&format!("no new token yet: {}", failure.message)),
+            if access.who_am_i().await.is_err_and(|error| error.kind() == "UNIDENTIFIED") {
+                break;
             }
-            tokio::time::sleep(poll_period).await;
+        }
+        text = loop {
+            let failure = match log_in(context, &args).await {
+                Ok(next) => break next,
+                Err(failure) => failure,
+            };
+            context.output.warn(&format!("no new token yet: {}", failure.message));
+            tokio::time::sleep(if is_outage(&failure) { poll_period } else { poll_period * REFUSAL_POLLS }).await;
         };
     }
 }
 
-async fn log_in(context: &Context, args: &LoginArgs) -> Result<Option<Token>, Failure> {
+fn is_outage(failure: &Failure) -> bool {
+    matches!(failure.reason.as_str(), "UNAVAILABLE" | "TIMEOUT")
+}
+
+/// Logs in, saves or prints the token, and returns it.
+async fn log_in(context: &Context, args: &LoginArgs) -> Result<String, Failure> {
     let secret = read_password(&args.password, &args.name, false)?;
     let text = context.client.access().login(&args.name, &secret, args.life).await?;
-    let token = Token::read(&text);
-    let until = token.as_ref().map(|token| token.until_wall_ms);
+    let until = Token::read(&text).map(|token| token.until_wall_ms);
     match &args.out {
         Some(out) if out == Path::new("-") => {
             context.output.either(
                 || Object::new().field("token", text.as_str()).field("until_wall_ms", until),
                 || text.clone(),
             )?;
-            return Ok(token);
+            return Ok(text);
         }
         Some(out) => tokens::write(out, &text),
         None => tokens::keep(&context.endpoints.0, &text),
@@ -304,7 +325,7 @@ async fn log_in(context: &Context, args: &LoginArgs) -> Result<Option<Token>, Fa
         || Object::new().field("user", name).field("until_wall_ms", until),
         || format!("logged in as {}{}", escape(name.as_bytes()), until_words(until)),
     )?;
-    Ok(token)
+    Ok(text)
 }
 
 fn until_words(until_wall_ms: Option<u64>) -> String {
