@@ -14,6 +14,7 @@
 //! - Running a job only produces a draft, so the member may run a job any number of times.
 //! - A job sees only keys that its caller may read, and every write goes through `Service::write`.
 //! - A job that reads the clock sees a timestamp from after the job arrived.
+//! - So does a job that meets a key whose time is probably up.
 //! - When a lock's key gets a new owner, the key gets a new creation revision, which is the owner's
 //!   fencing token.
 //! - A connection closes rather than skip a message or guess a write's outcome.

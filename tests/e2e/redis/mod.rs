@@ -4,6 +4,7 @@
 mod access;
 mod client;
 mod cluster;
+mod expiry;
 mod holders;
 mod limits;
 mod operators;

@@ -4,6 +4,7 @@
 
 mod conflicts;
 mod drafter;
+mod expiry;
 mod group;
 mod rate;
 mod task;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::{
     drafter::Drafter,
+    expiry::Expiry,
     group::{Entry, Parts},
     task::{CONFLICTS, Results, results},
     turns::Turns,
@@ -41,6 +43,7 @@ pub struct Executor {
     pub subscribers: Arc<Subscribers>,
     parts: Arc<Parts>,
     turns: Arc<Turns<Entry>>,
+    expiry: Arc<Expiry>,
 }
 
 /// The waits that the member has made since the jobs arrived.
@@ -62,12 +65,13 @@ impl Executor {
             sessions: SessionPool::new(format!("Redis clients of member {member}")),
             clock: FreshClock::default(),
         };
-        Self { replica, subscribers, parts: Arc::new(parts), turns: Arc::default() }
+        Self { replica, subscribers, parts: Arc::new(parts), turns: Arc::default(), expiry: Arc::default() }
     }
 
-    /// Starts following the log, to learn which keys other members want.
+    /// Starts following the log, to learn the cluster's time, and which keys other members want.
     pub fn observe(&self) {
         self.replica.observe(self.parts.conflicts.clone());
+        self.replica.observe(self.expiry.clone());
     }
 
     /// Runs the first of a connection's tasks, and as many more as fit into its batch. Returns no
@@ -134,7 +138,8 @@ impl Executor {
         ringfence_probes::plant!(RedisOldClock => freshness.has_clock = true);
         #[cfg(madsim)]
         ringfence_probes::plant!(RedisStaleRead => freshness.has_caught_up = true);
-        if draft.seen.clock && !freshness.has_clock {
+        // The new entry also deletes the keys whose time is up.
+        if !freshness.has_clock && (draft.seen.clock || self.expiry.is_due(&draft.seen, &self.replica)) {
             self.parts.clock.wait(service).await?;
             *freshness = Freshness { has_caught_up: true, has_clock: true };
             return Ok(false);
