@@ -19,6 +19,8 @@ HICCUPS = "tests/compat/hiccups/run"
 CLIENTS = "scripts/languages clients"
 # The clients' rules that keep two holders apart, and events complete.
 SAFETY_RULES = "1 2 3 5 6 8 9 10 11 12 15 16"
+# The rules that keep a service working without an operator.
+SERVICE_RULES = "26 27 28 29"
 # These take long, so every run has them only for Rust, on which Python and Node build.
 FAILOVER_RULES = "4 7"
 
@@ -161,7 +163,8 @@ STEPS = [
              "tests/compat/etcd/run --server ringfence --only large"),
     *sampled(real("packages", "compat", "package_tests"), "package_sample"),
     *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
-             f"{CLIENTS} fence election {SAFETY_RULES} && {CLIENTS} rust {FAILOVER_RULES}"),
+             f"{CLIENTS} fence election {SAFETY_RULES} {SERVICE_RULES}"
+             f" && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
              f"{CLIENTS} go java lint unit"),
     real("rust-manual", "compat", f"{CLIENTS} rust manual"),
@@ -203,6 +206,7 @@ STEPS = [
         measure("large-requests", '"$RINGFENCED" --small'),
         measure("gateway-cost", '"$binaries"'),
         measure("languages", "bench 2"),
+        real("measure/logins", "measure", "scripts/languages logins 25"),
     ),
 ]
 # fmt: on

@@ -1,11 +1,14 @@
 // The conformance suite's driver for the Node package. drivers.py describes its protocol.
 
 import { createInterface } from "node:readline";
-import { Client, CompactedError, WaitTimeoutError } from "ringfence";
+import { setTimeout } from "node:timers/promises";
+import { CampaignStatus, Client, CompactedError, WaitTimeoutError } from "ringfence";
 
 /**
  * @typedef {{id: string, name: string, value: string}} Target
- * @typedef {Target & {ttl?: number, limit?: number, after?: number, on_error?: string}} Command
+ * @typedef {{ttl?: number, limit?: number, idle?: number, after?: number}} Numbers
+ * @typedef {{on_error?: string, skip?: boolean, user?: string, password_file?: string}} Choices
+ * @typedef {Target & Numbers & Choices} Command
  * @typedef {import("ringfence").Lock} Lock
  * @typedef {(_?: unknown) => void} Settle
  */
@@ -15,6 +18,8 @@ const client = new Client({ timeout: 60_000 });
 const waits = {};
 /** @type {Record<string, {lock: Lock, finish: Settle, fail: Settle}>} */
 const holds = {};
+/** @type {Record<string, CampaignStatus>} */
+const statuses = {};
 
 /** @type {(id: string, event: string, value: unknown) => void} */
 const say = (id, event, value) => console.log(JSON.stringify({ id, event, value }));
@@ -39,8 +44,29 @@ const work = async (id, lock) => {
   lock.signal.removeEventListener("abort", reportLoss);
 };
 
+/** @type {(client: Client, command: Command, term: Lock) => Promise<void>} */
+const unattended = async (client, { id, value }, term) => {
+  if (value === "abort") await setTimeout(1000, null, { signal: AbortSignal.abort() });
+  if (value === "crash") throw "the job failed";
+  while (value === "persist") {
+    await client.kv.get("key").then(() => say(id, "working", true), String);
+    await term.sleep(5000);
+  }
+  say(id, "working", true);
+  if (value === "sleep") await term.sleep(3_600_000);
+  while (term.held) {
+    if (value === "progress" || value === "check") term[value]();
+    await setTimeout(100);
+  }
+  await new Promise(() => {});
+};
+
 /** @type {(client: Client, command: Command, term: Lock) => Promise<unknown>} */
-const step = async (client, { id, name, value, ttl, limit }, term) => {
+const step = async (client, command, term) => {
+  const { id, name, value, ttl, limit } = command;
+  if (["abort", "crash", "sleep", "progress", "check", "stall", "persist"].includes(value)) {
+    return unattended(client, command, term);
+  }
   /** @type {(lock: Lock) => Promise<void>} */
   const job = async (lock) => {
     say(id, "working", true);
@@ -74,9 +100,9 @@ const jobs = {
       if (term.held) return;
     }
   },
-  async once({ id, name, ttl }) {
+  async once({ id, name, ttl, skip }) {
     const { signal } = (waits[id] = new AbortController());
-    const ran = await client.once(name, { ttl, signal }, async (lock) => {
+    const ran = await client.once(name, { ttl, signal, skipIfBusy: skip }, async (lock) => {
       await work(id, lock);
       signal.throwIfAborted(); // The option ends only the wait.
     });
@@ -101,15 +127,19 @@ const jobs = {
     process.exit();
   },
   async serve(command) {
-    const { id, name, value, ttl, limit } = command;
-    const own = value === "read" ? new Client({ timeout: limit }) : client;
+    const { id, name, value, ttl, limit, idle, user, password_file: passwordFile } = command;
+    const status = (statuses[id] = new CampaignStatus());
+    const needsOwn = value === "read" || user;
+    const own = needsOwn ? new Client({ timeout: limit, user, passwordFile }) : client;
     let failures = 0;
     const twice = () => ++failures <= 2;
     const keepGoing = command.on_error === "twice" ? twice : command.on_error === "continue";
-    await own.election(name).whileLeading({ ttl, keepGoing }, async (term) => {
-      say(id, "acquired", term.token);
-      await step(own, command, term).finally(() => say(id, "stopped", true));
-    });
+    await own
+      .election(name)
+      .whileLeading({ ttl, keepGoing, status, maxIdle: idle }, async (term) => {
+        say(id, "acquired", term.token);
+        await step(own, command, term).finally(() => say(id, "stopped", true));
+      });
   },
   async batch({ id, name, ttl }) {
     const { signal } = (waits[id] = new AbortController());
@@ -140,6 +170,15 @@ const jobs = {
 const actions = {
   check: ({ id }) => say(id, "held", holds[id].lock.held),
   put: ({ id, name, value }) => report(id, "written", holds[id].lock.kv.put(name, value)),
+  proclaim({ id, value }) {
+    const term = /** @type {import("ringfence").Term} */ (holds[id].lock);
+    return report(id, "proclaimed", term.proclaim(value));
+  },
+  async holders({ id, name }) {
+    const holders = (await client.holders(name)).map(({ token, value }) => [token, String(value)]);
+    say(id, "holders", holders);
+  },
+  status: ({ id }) => say(id, "status", [statuses[id].state, String(statuses[id].lastError ?? "")]),
   finish: ({ id }) => holds[id].finish(),
   fail: ({ id }) => holds[id].fail(new Error("the job failed")),
   cancel: ({ id }) => waits[id].abort(),

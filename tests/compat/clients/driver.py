@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 import ringfence
-from ringfence.aio import Client, Lock
+from ringfence.aio import CampaignStatus, Client, Lock, Term
 
 Command = dict[str, Any]
 JOBS = {"lock", "lead", "watch", "once", "serve", "reenter", "deploy", "batch", "hang"}
@@ -46,6 +46,7 @@ class Job:
             "interrupt": False,
             "on_lost": lambda _: say(command, "lost", True),
         }
+        self.status = CampaignStatus()
         self.task = asyncio.create_task(report(command, "ended", getattr(self, command["do"])()))
 
     async def lock(self) -> None:
@@ -65,7 +66,9 @@ class Job:
             with suppress(asyncio.CancelledError):
                 await self.work(lock)
 
-        say(self.command, "ran", await self.client.once(self.name, job, ttl=self.options["ttl"]))
+        skips = self.command.get("skip", False)
+        ran = await self.client.once(self.name, job, ttl=self.options["ttl"], skip_if_busy=skips)
+        say(self.command, "ran", ran)
 
     async def reenter(self) -> None:
         async with self.client.lock(self.name, shared=True, **self.options) as lock:
@@ -90,11 +93,18 @@ class Job:
     async def serve(self) -> None:
         limit = self.command.get("limit", 0) / 1000 or self.options["ttl"]
         client = Client(timeout=limit) if self.command["value"] == "read" else self.client
+        if "user" in self.command:
+            client = Client(user=self.command["user"], password_file=self.command["password_file"])
         failures = itertools.count(1)
         policies: dict[str, Any] = {"continue": True, "twice": lambda _: next(failures) <= 2}
         keep_going = policies.get(self.command.get("on_error", ""), False)
-        election = client.election(self.name)
-        async for term in election.lead(ttl=self.options["ttl"], keep_going=keep_going):
+        async for term in client.election(self.name).lead(
+            ttl=self.options["ttl"],
+            keep_going=keep_going,
+            status=self.status,
+            max_idle=self.command.get("idle", 0) / 1000 or None,
+            interrupt=self.command["value"] not in ("sleep", "stall"),
+        ):
             async with term:
                 say(self.command, "acquired", term.token)
                 try:
@@ -132,6 +142,8 @@ class Job:
                 await asyncio.sleep(0.1)
             await asyncio.Event().wait()
 
+        if step in ("abort", "crash", "sleep", "progress", "check", "stall", "persist"):
+            return await self.unattended(client, term, step)
         if step == "fail":
             raise JobError("the job failed")
         if step == "return":
@@ -155,11 +167,34 @@ class Job:
             async with client.lock(f"{self.name}-job", ttl=ttl):
                 await job()
 
+    async def unattended(self, client: Client, term: Lock, step: str) -> None:
+        if step == "abort":
+            child = asyncio.create_task(asyncio.Event().wait())
+            child.cancel()
+            await child
+        if step == "crash":
+            raise BaseExceptionGroup("the job failed", [asyncio.CancelledError(), MemoryError()])
+        while step == "persist":
+            with suppress(ringfence.RingfenceError):
+                await client.kv.get("key")
+                say(self.command, "working", True)
+            await term.sleep(5)
+        say(self.command, "working", True)
+        if step == "sleep":
+            await term.sleep(3600)
+        while term.held:
+            if step != "stall":
+                getattr(term, step)()
+            await asyncio.sleep(0.1)
+        await asyncio.Event().wait()
+
     async def work(self, lock: Lock) -> None:
         say(self.command, "acquired", lock.token)
         while (command := await self.inbox.get())["do"] != "finish":
             if command["do"] == "check":
                 say(command, "held", lock.held)
+            elif command["do"] == "proclaim" and isinstance(lock, Term):
+                await report(command, "proclaimed", lock.proclaim(command["value"]))
             elif command["do"] == "fail":
                 raise JobError("the job failed")
             else:
@@ -186,6 +221,13 @@ async def main() -> None:
                 jobs[command["id"]] = Job(client, command)
             case "cancel":
                 jobs[command["id"]].task.cancel()
+            case "holders":
+                holders = await client.holders(command["name"])
+                say(command, "holders", [[one.token, one.value.decode()] for one in holders])
+            case "status":
+                status = jobs[command["id"]].status
+                last_error = status.last_error
+                say(command, "status", [status.state, repr(last_error) if last_error else ""])
             case "close":
                 await report(command, "closed", client.close())
             case "count":

@@ -3,11 +3,17 @@
 
 mod candidate;
 
-use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    future::pending,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures::{FutureExt as _, future::try_join_all};
 use ringfence_client::{
-    CampaignError, Candidate, Client, Error, HeldLock, Result, Term, WatchItem, WatchOptions, WorkError,
+    CampaignError, CampaignState, CampaignStatus, Candidate, Client, ClientBuilder, Credentials, Error, HeldLock,
+    Result, Term, WatchItem, WatchOptions, WorkError,
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -21,6 +27,7 @@ struct Job {
     client: Client,
     command: Value,
     inbox: mpsc::UnboundedReceiver<Value>,
+    status: Arc<OnceLock<CampaignStatus>>,
 }
 
 fn say(command: &Value, event: &str, value: impl Into<Value>) {
@@ -42,6 +49,17 @@ fn describe<T>(result: Result<T>) -> String {
 
 fn describe_campaign(result: Result<(), CampaignError>) -> String {
     result.err().map(|error| error.to_string()).unwrap_or_default()
+}
+
+fn describe_status(status: Option<&CampaignStatus>) -> Value {
+    let Some(status) = status else { return json!(["waiting", ""]) };
+    let state = match status.state() {
+        CampaignState::Waiting => "waiting",
+        CampaignState::Leading { .. } => "leading",
+        CampaignState::Hung => "hung",
+        CampaignState::Ended { .. } => "ended",
+    };
+    json!([state, status.obstacle().map(|error| error.to_string()).or(status.last_error()).unwrap_or_default()])
 }
 
 fn job_failed() -> Error {
@@ -81,7 +99,7 @@ impl Job {
             guard = lock.acquire() => guard?,
             _ = self.inbox.recv() => return Err(Error::Closed),
         };
-        work(&self.command, &mut self.inbox, &guard).await;
+        work(&self.command, &mut self.inbox, &guard, None).await;
         guard.release().await
     }
 
@@ -97,7 +115,7 @@ impl Job {
         let command = &self.command;
         let inbox = &Mutex::new(&mut self.inbox);
         let lead = |term: Term| async move {
-            work(command, *inbox.lock().await, &term).await;
+            work(command, *inbox.lock().await, &term, Some(&term)).await;
             term.check()?;
             stop.notify_one();
             Ok(())
@@ -107,6 +125,7 @@ impl Job {
 
     async fn once(&mut self) -> Result<()> {
         let once = self.client.once(text(&self.command, "name")).with_lock(|lock| lock.ttl(self.millis("ttl")));
+        let once = if self.command["skip"] == true { once.skip_if_busy() } else { once };
         let Self { command, inbox, .. } = self;
         let command = &*command;
         let cancelled = &Notify::new();
@@ -136,13 +155,28 @@ impl Job {
         std::process::exit(ended.is_err().into())
     }
 
-    async fn serve(&self) -> Result<(), CampaignError> {
+    async fn serve(&mut self) -> Result<(), CampaignError> {
+        if let Some(user) = self.command["user"].as_str() {
+            let login = Credentials::password_file(user, text(&self.command, "password_file"));
+            let built = ClientBuilder::from_environment().and_then(|builder| builder.credentials(login).build());
+            self.client = built.map_err(CampaignError::Refused)?;
+        } else if text(&self.command, "value") == "read" {
+            self.client = self.client.with_deadline(self.millis("limit"));
+        }
+        self.campaign().await
+    }
+
+    async fn campaign(&self) -> Result<(), CampaignError> {
         let lead = |term: Term| async move {
             say(&self.command, "acquired", term.token());
             let _stopped = SaysStopped(&self.command);
             self.step(&term).await
         };
-        let candidate = self.candidate("");
+        let mut candidate = self.candidate("").interrupt(!matches!(text(&self.command, "value"), "sleep" | "stall"));
+        if !self.millis("idle").is_zero() {
+            candidate = candidate.max_idle(self.millis("idle"));
+        }
+        self.status.get_or_init(|| candidate.status());
         let mut errors = 0;
         let twice = |_: &WorkError| {
             errors += 1;
@@ -197,6 +231,9 @@ impl Job {
         };
         match text(&self.command, "value") {
             "fail" => return Err(job_failed().into()),
+            "abort" | "crash" | "sleep" | "progress" | "check" | "stall" | "persist" => {
+                return self.unattended(term).await;
+            }
             "return" => return Ok(()),
             "once" => return Ok(self.client.once(name).with_lock(|lock| lock.ttl(limit)).run(job).await.map(drop)?),
             "guard" => {
@@ -220,6 +257,35 @@ impl Job {
             _ => {}
         }
         Ok(self.client.lock(name).ttl(limit).run(job).await?)
+    }
+
+    async fn unattended(&self, term: &Term) -> Result<(), WorkError> {
+        let step = text(&self.command, "value");
+        match step {
+            "abort" => {
+                let child = tokio::spawn(pending::<()>());
+                child.abort();
+                return Ok(child.await?);
+            }
+            "crash" => panic!("the job failed"),
+            "sleep" => return Ok(term.sleep(Duration::from_hours(1)).await?),
+            "persist" => loop {
+                if self.client.kv().get("key").await.is_ok() {
+                    say(&self.command, "working", true);
+                }
+                term.sleep(Duration::from_secs(5)).await?;
+            },
+            _ => say(&self.command, "working", true),
+        }
+        while term.is_valid() {
+            match step {
+                "progress" => term.progress(),
+                "check" => term.check()?,
+                _ => {}
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        pending().await
     }
 
     async fn watch(&mut self) -> Result<()> {
@@ -256,7 +322,7 @@ impl Drop for SaysStopped<'_> {
 }
 
 /// Obeys the suite's commands under a lock, until `finish`.
-async fn work(job: &Value, inbox: &mut mpsc::UnboundedReceiver<Value>, lock: &HeldLock) {
+async fn work(job: &Value, inbox: &mut mpsc::UnboundedReceiver<Value>, lock: &HeldLock, term: Option<&Term>) {
     say(job, "acquired", lock.token());
     let report_loss = async {
         lock.lost().await;
@@ -270,6 +336,9 @@ async fn work(job: &Value, inbox: &mut mpsc::UnboundedReceiver<Value>, lock: &He
                 "put" => {
                     let written = lock.kv().put(text(&command, "name"), text(&command, "value")).await;
                     say(&command, "written", describe(written));
+                }
+                "proclaim" if let Some(term) = term => {
+                    say(&command, "proclaimed", describe(term.proclaim(text(&command, "value")).await));
                 }
                 "finish" => return,
                 _ => {}
@@ -296,6 +365,7 @@ async fn main() -> Result<(), WorkError> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::WARN).init();
     let mut client = Some(Client::from_environment()?.with_deadline(Duration::from_mins(1)));
     let mut jobs = HashMap::<String, mpsc::UnboundedSender<Value>>::new();
+    let mut statuses = HashMap::<String, Arc<OnceLock<CampaignStatus>>>::new();
     let mut lines = BufReader::new(stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let command: Value = serde_json::from_str(&line)?;
@@ -303,8 +373,18 @@ async fn main() -> Result<(), WorkError> {
             "lock" | "lead" | "watch" | "once" | "serve" | "batch" | "hang" | "deploy" => {
                 let (sender, inbox) = mpsc::unbounded_channel();
                 jobs.insert(text(&command, "id").to_owned(), sender);
-                tokio::spawn(Job { client: client.clone().ok_or("the client is closed")?, command, inbox }.run());
+                let status = Arc::<OnceLock<_>>::default();
+                statuses.insert(text(&command, "id").to_owned(), status.clone());
+                let client = client.clone().ok_or("the client is closed")?;
+                tokio::spawn(Job { client, command, inbox, status }.run());
             }
+            "holders" => {
+                let locks = client.as_ref().ok_or("the client is closed")?.locks();
+                let owners = locks.describe(text(&command, "name"), 0).await?.owners;
+                let pairs = owners.iter().map(|claim| json!([claim.token, String::from_utf8_lossy(&claim.value)]));
+                say(&command, "holders", pairs.collect::<Value>());
+            }
+            "status" => say(&command, "status", describe_status(statuses[text(&command, "id")].get())),
             // A Rust program closes by dropping its client, its waits and its watchers.
             "close" => {
                 client = None;

@@ -9,14 +9,17 @@ are milliseconds. A result is "" for success, "timeout", "compacted", or any oth
 | lock | name, ttl, limit of the wait | acquired: the token; lost; ended: the result |
 | lead | name, ttl | The same, for each term. It ends at a `finish` without a loss |
 | watch | name, after | snapshot: the number of keys; change: [revision, keys]; ended |
-| once | name, ttl | acquired: the token, if the job begins; ran: a boolean; ended |
-| serve | name, ttl, value, limit, on_error | In each term: acquired; working; stopped. Then ended |
+| once | name, ttl, skip | acquired: the token, if the job begins; ran: a boolean; ended |
+| serve | name, ttl, and see below | In each term: acquired; working; stopped. Then ended |
 | reenter | name, ttl | acquired, for a shared lock. At `finish` its work takes that lock again |
 | deploy | name, ttl | Campaigns for NAME and NAME-standby. At `finish` it closes and exits |
 | batch | name, ttl | acquired; stopping, at `cancel`. At `finish` it writes NAME-cursor; ended |
 | hang | name, ttl, limit of the hold | Two jobs want the lock: acquired. At `finish`: working |
 | check | | held: the client's local check |
 | put | name, value | written: the result of a fenced write |
+| proclaim | value | proclaimed: the result |
+| holders | name | holders: a list of [token, value] |
+| status | | status: [the state of a `serve`, its last error or ""] |
 | finish | | The work under the lock returns. Until then it runs, even after a loss |
 | fail | | The work fails with the application's error, "the job failed" |
 | cancel | | The wait or the `once` is abandoned |
@@ -36,8 +39,16 @@ A `lock` with `detached` is never finished, so a driver need not keep a thread f
 | write | Writes NAME-key through the term again and again, and says `working` each time |
 | guard | Takes NAME-job without a block or a function, and passes its loss on |
 | return | Returns at once |
+| abort | Cancels or interrupts a task of its own, and fails with that task's error |
+| crash | Panics, or throws what the language doesn't count as an ordinary error |
+| sleep | Sleeps for an hour through the term |
+| progress, check | Makes that call of the term again and again |
+| stall | Asks whether the term is held until it isn't, and then hangs for ever |
+| persist | Reads a key every five seconds, ignores errors, and says `working` at each success |
 
 With `on_error` "continue", the campaign keeps going. With "twice", it does so for two errors.
+`idle` is the limit on time without progress. With `user` and `password_file`, the campaign has a
+client of its own, which gets these as options.
 
 `batch` campaigns without interrupting its work, and `cancel` stops it as a deploy does. The jobs of
 `hang` share a thread if the language allows it. After `finish` they block their thread for ever.
@@ -166,6 +177,17 @@ class Driver:
     def put(self, job: str, key: str, value: str = "") -> str:
         self.send("put", job, name=key, value=value)
         return str(self.expect(job, "written"))
+
+    def status(self, job: str) -> tuple[str, str]:
+        """Unlike `expect`, this also serves a campaign that has ended."""
+        self.send("status", job)
+        state, last_error = self.events(job, "status").get(timeout=PATIENCE_S)
+        return state, last_error
+
+    def has_logged(self, *words: str) -> bool:
+        """The log's other lines are commands and events, in JSON."""
+        lines = [line for line in self.output().splitlines() if not line.startswith("{")]
+        return any(all(word in line for word in words) for line in lines)
 
     def threads(self) -> int:
         self.send("count")

@@ -1,4 +1,4 @@
-"""Takes three of a manual's importers through stale logins, a database's restart and a deploy.
+"""Takes three of a manual's importers through stale logins, a database's faults and a deploy.
 
 The programs are the ones that the pages print. Their batch is a function in PostgreSQL, so the
 database records which instance works, and can make a batch last.
@@ -16,8 +16,10 @@ import builds
 import rust_manual
 from drivers import Stage
 from libraries import save_examples
+from losses import expect_cause
 from sql import Database
 from testbed import PATIENCE_S, output, same, until
+from testbed.proxy import Proxy
 
 SCHEMA = """
 CREATE TABLE batches (id SERIAL, instance int, token bigint);
@@ -74,11 +76,16 @@ class Fleet:
         self.database.ask(SCHEMA)
         self.numbers = itertools.count(1)
         self.instances: dict[int, subprocess.Popen[bytes]] = {}
+        # Each instance reaches the database through its own.
+        self.proxies: dict[int, Proxy] = {}
 
     def start_instance(self) -> None:
         number = next(self.numbers)
         self.database.ask(f"CREATE ROLE importer{number} LOGIN SUPERUSER")
-        url = self.database.addresses[self.client]
+        proxy = self.proxies[number] = Proxy([self.database.port])
+        self.stage.cleanups.callback(proxy.close)
+        direct = f"127.0.0.1:{self.database.port}"
+        url = self.database.addresses[self.client].replace(direct, proxy.addresses[0])
         variables = self.members.environment | {
             "RINGFENCE_ENDPOINTS": self.members.endpoints,
             "RINGFENCE_CREDENTIALS": str(self.login),
@@ -144,15 +151,47 @@ class Fleet:
         self.until("each instance has led and failed", lambda: terms.isdisjoint(self.claims()))
         self.database.start()
 
-    def deploy(self) -> None:
-        """Replaces every instance, the leader first, while that one is in the middle of a batch."""
+    def hold_batch(self) -> tuple[int, int]:
+        """Makes the next batch last, and returns its instance and that one's token."""
         self.database.ask("INSERT INTO finishing VALUES (0)")
         sleeper = (
             "SELECT substring(usename FROM '[0-9]+') FROM pg_stat_activity"
             " WHERE wait_event = 'PgSleep'"
         )
         self.until("a long batch runs", lambda: self.database.ask(sleeper))
-        [leader], term = self.database.ask(sleeper), self.claims()[0]
+        [leader] = self.database.ask(sleeper)
+        return leader, self.claims()[0]
+
+    def silence_before_a_commit(self) -> None:
+        leader, term = self.hold_batch()
+        proxy = self.proxies[leader]
+        proxy.cut()
+        proxy.pass_answers()
+        self.database.ask("DELETE FROM finishing")
+        uncommitted = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'"
+        self.until("the batch waits for its commit", lambda: self.database.ask(uncommitted))
+        time.sleep(1)  # The batch's answer passes, but not the end of the connection.
+        proxy.hold_answers()
+        self.outlast_silence(proxy, term)
+
+    def silence_at_any_moment(self) -> None:
+        proxy, term = self.proxies[self.latest("instance")[0]], self.claims()[0]
+        proxy.cut()
+        self.outlast_silence(proxy, term)
+
+    def outlast_silence(self, proxy: Proxy, term: int) -> None:
+        """Waits for a successor's batch, and only then delivers what the former leader has sent."""
+        self.until("another instance works", lambda: self.latest("token")[0] > term)
+        expect_cause(self.members, "importer", term, "max-idle")
+        batches = f"SELECT id FROM batches WHERE token = {term} ORDER BY id"
+        before = self.database.ask(batches)
+        proxy.heal()
+        self.until_one_works()
+        same("the former leader's batches", self.database.ask(batches), before)
+
+    def deploy(self) -> None:
+        """Replaces every instance, the leader first, while that one is in the middle of a batch."""
+        leader, term = self.hold_batch()
         self.instances[leader].terminate()
         for standby in [number for number in self.instances if number != leader]:
             self.instances[standby].terminate()
@@ -182,7 +221,14 @@ def trial(stage: Stage, client: str) -> None:
     for _ in range(INSTANCES):
         fleet.start_instance()
     fleet.until_one_works()
-    events = (fleet.expire_token, fleet.change_password, fleet.restart_database, fleet.deploy)
+    events = (
+        fleet.expire_token,
+        fleet.change_password,
+        fleet.restart_database,
+        fleet.silence_before_a_commit,
+        fleet.silence_at_any_moment,
+        fleet.deploy,
+    )
     with (stage.directory / "events.log").open("w", buffering=1) as log:
         for event in events:
             print(f"{time.strftime('%T')} {event.__name__}", file=log)

@@ -152,3 +152,12 @@ def java_manual(stage: Stage) -> None:
         lambda name: ["java", *QUICK_JVM, "-cp", class_path, f"{name.title()}Example"],
         ["java", *QUICK_JVM, "-cp", spring, "shop.Service"],
     )
+
+
+def java_shedlock(stage: Stage) -> None:
+    save_examples("java", stage.directory)
+    sources = [*stage.directory.glob("locking/*.java"), HERE / "java/locking/Schedules.java"]
+    class_path = builds.javac(builds.maven_class_path("spring"), stage.directory / "out", *sources)
+    members = stage.cluster()
+    members.start()
+    services.schedule(stage, members, ["java", *QUICK_JVM, "-cp", class_path, "locking.Schedules"])

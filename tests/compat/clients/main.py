@@ -19,7 +19,9 @@ import election
 import fleet
 import frozen
 import holders
+import leaders  # noqa: F401 (It adds its scenarios.)
 import libraries
+import logins
 import losses
 import rust_manual
 import settings
@@ -32,7 +34,7 @@ from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 # The suite without a number has them all. `fleet` is the trial of the manuals' importers.
-RULES = [*map(str, range(1, 26)), "fleet"]
+RULES = [*map(str, range(1, 30)), "fleet"]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
@@ -143,6 +145,8 @@ def clients(names: list[str]) -> dict[str, str]:
             waiting[f"fleet ({name})"] = partial(play, f"fleet-{name}", trial, {})
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
+    if "java" in commands and "manual" in parts:
+        alone["java-shedlock"] = partial(play, "java-shedlock", libraries.java_shedlock, {})
     if "rust" in commands and "manual" in parts:
         busy["build Rust's manual"] = rust_manual.build
         alone["rust-manual"] = partial(play, "rust-manual", rust_manual.examples, {})
@@ -207,6 +211,10 @@ def main() -> None:
             compare = partial(frozen.measure, times=max(int(rest[0]), 1) if rest else 10)
             drivers = {name: builds.DRIVERS[name]() for name in election.CLIENTS}
             results = [run_one("frozen", partial(play, "frozen", compare, drivers))]
+        case ["logins", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
+            rotate = partial(logins.crowd, count=max(int(rest[0]), 5) if rest else 1000)
+            drivers = {name: builds.DRIVERS[name]() for name in election.CLIENTS}
+            results = [run_one("logins", partial(play, "logins", rotate, drivers))]
         case ["bench", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
             measure = partial(bench, count=max(int(rest[0]), 2) if rest else 200)
             results = [run_one("bench", partial(play, "bench", measure, {}))]

@@ -3,6 +3,7 @@
 import http.client
 import re
 import subprocess
+from functools import partial
 
 from drivers import Stage
 from testbed import PATIENCE_S, reserve_port, same, until
@@ -40,6 +41,10 @@ class Worker:
             return 0, str(error)
         finally:
             connection.close()
+
+    def has_said(self, words: str, times: int) -> bool:
+        same(f"the exit code; see {self.log}", self.process.poll(), None)
+        return self.log.read_text().count(words) >= times
 
     def stop(self) -> None:
         self.process.terminate()
@@ -87,3 +92,19 @@ def operate(stage: Stage, members: Members, command: list[str]) -> None:
     members.enforce_roles()
     workers.append(Worker(stage, members, command))
     until_health(DEAD)
+
+
+def schedule(stage: Stage, members: Members, command: list[str]) -> None:
+    """Runs ShedLock's application in two instances, and then in one that knows nothing of them."""
+    logs = []
+    for count in (2, 1):
+        workers = [Worker(stage, members, command) for _ in range(count)]
+        for worker in workers:
+            logs.append(worker.log)
+            for words in ("ran alone", "ran often"):
+                until(f"{worker.log} has `{words}`", partial(worker.has_said, words, times=3))
+        for worker in workers:
+            worker.stop()
+    said = "".join(log.read_text() for log in logs)
+    same("the runs within `lockAtLeastFor`", said.count("ran hourly"), 1)
+    same("two runs overlapped", "FileAlreadyExists" in said, False)

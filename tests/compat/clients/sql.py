@@ -77,6 +77,7 @@ class Database:
                 "rust": f"mysql://root@127.0.0.1:{port}/sys",
             }
         self.stage, self.server, self.options = stage, server, options
+        self.port = port
         self.start()
         self.ask("CREATE TABLE ledger (id SERIAL, token BIGINT)")
 

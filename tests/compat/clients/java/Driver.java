@@ -5,13 +5,17 @@ import com.google.gson.annotations.SerializedName;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -34,7 +38,11 @@ final class Driver {
       String name,
       String value,
       @SerializedName("on_error") String onError,
+      String user,
+      @SerializedName("password_file") String passwordFile,
       long ttl,
+      Long idle,
+      boolean skip,
       boolean detached,
       Long limit,
       Long after) {
@@ -57,6 +65,8 @@ final class Driver {
   private final Command job;
   private final Thread thread;
   private final Semaphore finish = new Semaphore(0);
+  private final FutureTask<Campaign> service = new FutureTask<>(this::prepareService);
+  private volatile Ringfence own;
   private volatile Lock held;
   private volatile Campaign campaign;
   private volatile boolean fails;
@@ -67,11 +77,35 @@ final class Driver {
     thread = new Thread(() -> job.report("ended", this::run));
   }
 
-  private String run() throws InterruptedException {
+  private Campaign prepareService() {
+    own =
+        job.user == null
+            ? client
+            : Ringfence.builder().login(job.user, Path.of(job.passwordFile)).build();
+    Election election = onError(own.election(job.name).withTtl(Duration.ofMillis(job.ttl)));
+    return (job.idle == null ? election : election.withMaxIdle(Duration.ofMillis(job.idle)))
+        .campaign("java");
+  }
+
+  /** Returns the job's campaign, which the first caller makes. */
+  private Campaign service() throws InterruptedException, ExecutionException {
+    service.run();
+    return service.get();
+  }
+
+  private List<String> status() throws InterruptedException, ExecutionException {
+    String state = service().state().name().toLowerCase(Locale.ROOT);
+    return List.of(state, service().lastError().map(String::valueOf).orElse(""));
+  }
+
+  private String run() throws InterruptedException, ExecutionException {
     var ttl = Duration.ofMillis(job.ttl);
     switch (job.action) {
-      case "once" -> job.say("ran", client.once(job.name).withTtl(ttl).run(this::work));
-      case "serve" -> onError(client.election(job.name).withTtl(ttl)).lead("java", this::serve);
+      case "once" -> {
+        var once = client.once(job.name).withTtl(ttl);
+        job.say("ran", (job.skip ? once.skipIfBusy() : once).run(this::work));
+      }
+      case "serve" -> service().run(this::serve);
       case "batch" -> {
         campaign = client.election(job.name).withTtl(ttl).campaign("java");
         campaign.run(this::batch);
@@ -146,7 +180,7 @@ final class Driver {
     Runtime.getRuntime().halt(0);
   }
 
-  private void serve(Lock term) throws InterruptedException {
+  private void serve(Lock term) throws InterruptedException, ExecutionException {
     var limit = Duration.ofMillis(job.limit == null ? job.ttl : job.limit);
     LockRequest inner = client.lock(job.name + "-job").withTtl(limit);
     job.say("acquired", term.token());
@@ -156,6 +190,13 @@ final class Driver {
         case "once" -> client.once(job.name + "-job").withTtl(limit).run(this::sleep);
         case "read" -> read(limit);
         case "write" -> write(term);
+        case "abort" -> abort();
+        case "crash" -> throw new StackOverflowError("the job failed");
+        case "sleep" -> term.sleep(Duration.ofHours(1));
+        case "progress" -> repeat(term, term::progress);
+        case "check" -> repeat(term, term::check);
+        case "stall" -> repeat(term, () -> {});
+        case "persist" -> persist(term);
         case "guard" -> guard(inner);
         case "return" -> {
           return;
@@ -172,6 +213,48 @@ final class Driver {
     } finally {
       job.say("stopped", true);
     }
+  }
+
+  private static void abort() throws InterruptedException, ExecutionException {
+    var batch =
+        new FutureTask<>(
+            () -> {
+              Thread.sleep(Long.MAX_VALUE);
+              return null;
+            });
+    var worker = new Thread(batch);
+    worker.start();
+    worker.interrupt();
+    batch.get();
+  }
+
+  private void repeat(Lock term, Runnable sign) throws InterruptedException {
+    job.say("working", true);
+    try {
+      while (term.isHeld()) {
+        sign.run();
+        Thread.sleep(100);
+      }
+    } finally {
+      new Semaphore(0).acquireUninterruptibly();
+    }
+  }
+
+  private void persist(Lock term) throws InterruptedException {
+    while (true) {
+      try {
+        own.kv().get("key");
+        job.say("working", true);
+      } catch (RingfenceException ignored) {
+        // The next read may succeed.
+      }
+      term.sleep(Duration.ofSeconds(5));
+    }
+  }
+
+  private String proclaim(Command command) throws InterruptedException {
+    held.proclaim(command.value);
+    return "";
   }
 
   private void write(Lock term) throws InterruptedException {
@@ -262,7 +345,9 @@ final class Driver {
     return "";
   }
 
-  public static void main(String[] arguments) throws IOException, InterruptedException {
+  public static void main(String[] arguments)
+      throws IOException, InterruptedException, ExecutionException {
+    System.setOut(new PrintStream(System.out, true, UTF_8));
     var client = Ringfence.builder().timeout(Duration.ofMinutes(3)).connect();
     var jobs = new HashMap<String, Driver>();
     var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
@@ -272,6 +357,12 @@ final class Driver {
       switch (command.action) {
         case "check" -> command.say("held", target.held.isHeld());
         case "put" -> command.report("written", () -> target.put(command));
+        case "proclaim" -> command.report("proclaimed", () -> target.proclaim(command));
+        case "holders" -> {
+          var holders = client.holders(command.name).stream();
+          command.say("holders", holders.map(one -> List.of(one.token(), one.value())).toList());
+        }
+        case "status" -> command.say("status", target.status());
         case "finish" -> target.finish.release();
         case "fail" -> {
           target.fails = true;

@@ -31,6 +31,7 @@
       <dependencies>
         <dependency><groupId>ringfence</groupId><artifactId>ringfence-client</artifactId><version>${ringfence.version}</version></dependency>
         <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-web</artifactId></dependency>
+        <dependency><groupId>net.javacrumbs.shedlock</groupId><artifactId>shedlock-spring</artifactId><version>7.12.0</version></dependency>
       </dependencies>
     </profile>
     <profile>

@@ -16,7 +16,10 @@ import (
 
 type command struct {
 	Do, ID, Name, Value string
-	TTL, Limit          time.Duration
+	TTL, Limit, Idle    time.Duration
+	Skip                bool
+	User                string
+	PasswordFile        string `json:"password_file"`
 	After               *uint64
 	OnError             string `json:"on_error"`
 }
@@ -41,6 +44,7 @@ type job struct {
 	command
 	inbox  chan command
 	cancel context.CancelFunc
+	status *ringfence.CampaignStatus
 }
 
 func (j job) run(ctx context.Context, client *ringfence.Client) error {
@@ -52,7 +56,11 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 	case "lead":
 		return client.Election(j.Name).Lead(ctx, "go", j.work, ttl)
 	case "once":
-		ran, err := client.Once(ctx, j.Name, j.work, ttl)
+		options := []ringfence.LockOption{ttl}
+		if j.Skip {
+			options = append(options, ringfence.WithSkipIfBusy())
+		}
+		ran, err := client.Once(ctx, j.Name, j.work, options...)
 		if err == nil {
 			j.say("ran", ran)
 		}
@@ -71,11 +79,7 @@ func (j job) run(ctx context.Context, client *ringfence.Client) error {
 		client.Close()
 		os.Exit(0)
 	case "serve":
-		return client.Election(j.Name).Lead(context.Background(), "go", func(ctx context.Context, term *ringfence.Lock) error {
-			j.say("acquired", term.Token())
-			defer j.say("stopped", true)
-			return j.step(ctx, client, term)
-		}, append(j.onError(), ttl)...)
+		return j.serve(client, append(j.onError(), ttl, ringfence.WithStatus(j.status)))
 	case "batch":
 		// A cancellation is how a Go program's campaign ends at a deploy.
 		if err := client.Election(j.Name).Lead(ctx, "go", j.batch, ttl); !errors.Is(err, context.Canceled) {
@@ -117,6 +121,43 @@ func (j job) onError() []ringfence.LockOption {
 	}[j.OnError]
 }
 
+func (j job) serve(client *ringfence.Client, options []ringfence.LockOption) (err error) {
+	if j.User != "" {
+		if client, err = ringfence.New(ringfence.WithLogin(j.User, j.PasswordFile)); err != nil {
+			return err
+		}
+	}
+	if j.Idle != 0 {
+		options = append(options, ringfence.WithMaxIdle(j.Idle*time.Millisecond))
+	}
+	return client.Election(j.Name).Lead(context.Background(), "go", func(ctx context.Context, term *ringfence.Lock) error {
+		j.say("acquired", term.Token())
+		defer j.say("stopped", true)
+		return j.step(ctx, client, term)
+	}, options...)
+}
+
+func (j job) repeat(ctx context.Context, term *ringfence.Lock) error {
+	for j.say("working", true); term.Held() && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		switch j.Value {
+		case "progress":
+			term.Progress()
+		case "check":
+			term.Err()
+		}
+	}
+	select {}
+}
+
+func (j job) persist(ctx context.Context, client *ringfence.Client, term *ringfence.Lock) (err error) {
+	for ; err == nil; err = term.Sleep(ctx, 5*time.Second) {
+		if _, err := client.KV().List(ctx, "key"); err == nil {
+			j.say("working", true)
+		}
+	}
+	return err
+}
+
 func (j job) batch(ctx context.Context, term *ringfence.Lock) error {
 	j.say("acquired", term.Token())
 	<-ctx.Done()
@@ -140,6 +181,18 @@ func (j job) step(ctx context.Context, client *ringfence.Client, term *ringfence
 		return errJob
 	case "return":
 		return nil
+	case "abort":
+		child, cancel := context.WithCancel(ctx)
+		cancel()
+		return child.Err()
+	case "crash":
+		panic(errJob)
+	case "sleep":
+		return term.Sleep(context.Background(), time.Hour)
+	case "progress", "check", "stall":
+		return j.repeat(ctx, term)
+	case "persist":
+		return j.persist(ctx, client, term)
 	case "write":
 		return j.write(ctx, term)
 	case "guard":
@@ -197,6 +250,8 @@ func (j job) work(ctx context.Context, lock *ringfence.Lock) error {
 		case "put":
 			_, err := lock.KV().Put(ctx, next.Name, []byte(next.Value))
 			j.say("written", describe(err))
+		case "proclaim":
+			j.say("proclaimed", describe(lock.Proclaim(ctx, next.Value)))
 		case "fail":
 			return errJob
 		default:
@@ -219,11 +274,24 @@ func main() {
 		switch next.Do {
 		case "lock", "lead", "watch", "once", "serve", "reenter", "deploy", "batch", "hang":
 			ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(next.Limit*time.Millisecond, time.Hour))
-			started := job{next, make(chan command, 16), cancel}
+			started := job{next, make(chan command, 16), cancel, &ringfence.CampaignStatus{}}
 			jobs[next.ID] = started
 			go func() { next.say("ended", describe(started.run(ctx, client))) }()
 		case "cancel":
 			jobs[next.ID].cancel()
+		case "holders":
+			holders, err := client.Holders(context.Background(), next.Name)
+			if err != nil {
+				log.Fatal(err)
+			}
+			pairs := [][]any{}
+			for _, holder := range holders {
+				pairs = append(pairs, []any{holder.Token, holder.Value})
+			}
+			next.say("holders", pairs)
+		case "status":
+			status := jobs[next.ID].status
+			next.say("status", []any{status.State(), describe(status.LastError())})
 		case "close":
 			go func() { next.say("closed", describe(client.Close())) }()
 		case "count":
