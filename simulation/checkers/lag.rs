@@ -35,7 +35,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     };
                     findings.judged_if("lag", synced < sample.last && caught_up.contains(&id) && !is_excused());
                     if sample.at - since <= SLACK {
-                        caught_up.insert(id);
+                        // The entries in the term's first sample may be of any age.
+                        caught_up.extend((synced >= of_term[0].last).then_some(id));
                     } else if sample.at - since
                         > SLACK
                             + 2 * weather.delay(settled, sample.at)
@@ -95,6 +96,17 @@ mod tests {
     fn a_follower_may_trail_but_not_fall_ever_further_behind() {
         accepts(check, &replicated(|last| last.saturating_sub(300)));
         rejects(check, &replicated(|last| last / 2), "behind its leader");
+    }
+
+    #[test]
+    fn a_backlog_from_before_the_term_counts_only_once_the_follower_has_caught_up() {
+        let without_first_samples = |synced: fn(u64) -> u64| {
+            let mut history = replicated(synced);
+            history.replication.values_mut().for_each(|samples| drop(samples.drain(..5)));
+            history
+        };
+        accepts(check, &without_first_samples(|last| last / 5));
+        rejects(check, &without_first_samples(|last| last.min(600)), "behind its leader");
     }
 
     #[test]
