@@ -75,7 +75,7 @@ pub struct Restored {
     pub sessions: u64,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
-    /// What a damaged or torn data directory is known to lack.
+    /// The entries that the restore couldn't read from a damaged or torn data directory.
     pub missing: Missing,
 }
 

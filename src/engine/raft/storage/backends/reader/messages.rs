@@ -41,7 +41,7 @@ pub struct Message<'a> {
     body: &'a [u8],
 }
 
-/// What a message does to its page.
+/// The change that a message makes to its page.
 pub enum Effect<'a> {
     Leaf(Leaf<'a>),
     /// The page is freed, or becomes an index.
