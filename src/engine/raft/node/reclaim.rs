@@ -29,6 +29,11 @@ pub const START_BYTES: u64 = 8 << 20;
 const LOG_BYTES_MIN: u64 = 12 << 20;
 /// A member that still takes writes waits for a larger log, because each round costs a snapshot.
 const LOG_BYTES_EARLY: u64 = 48 << 20;
+/// With a larger log, a member stops taking writes while the snapshot that frees it still fits.
+const LOG_BYTES_GUARDED: u64 = 32 << 20;
+/// That holds for a state of at most this many reserves. With a larger one, it would stop a member
+/// that can still take many writes.
+const STATE_RESERVES_MAX: u64 = 4;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The pause after a round that didn't shrink the log. Each round reads a whole snapshot.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -53,15 +58,19 @@ pub fn while_stopped(settings: &NodeSettings) {
     }
 }
 
-/// Starts the task, which runs until the node stops.
+/// Starts the task and the monitor of the free space, which run until the node stops.
 pub(crate) fn start(parts: &Parts, replica: Arc<Replica>) {
     if parts.disk.free_space.is_bounded() {
         let reclaimer = Reclaimer::new(parts, replica);
+        let measuring = reclaimer.clone();
+        let room = move || measuring.clone().room_for_snapshot();
+        Runtime::spawn(parts.disk.free_space.clone().watch(parts.stopping.clone(), room));
         let stopping = parts.stopping.clone();
         Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Reclaimer {
     raft: Raft,
     disk: Disk,
@@ -80,6 +89,7 @@ impl Reclaimer {
                 continue;
             }
             let (log_bytes, free_before) = (self.disk.log.disk_bytes(), self.disk.free_space.free_bytes());
+            let purged = self.disk.log.purged();
             if let Err(error) = self.round().await {
                 tracing::warn!(%error, "this member can't free its own disk space");
             }
@@ -87,7 +97,10 @@ impl Reclaimer {
             if free > free_before {
                 tracing::info!(free_before, free, "disk space is short, so this member trimmed its log and snapshots");
             }
-            if self.disk.log.disk_bytes() >= log_bytes && self.is_due().await {
+            // A snapshot that was under way lacks the last entries. A full member gets no more, so
+            // its next round covers them all.
+            let is_catching_up = self.disk.free_space.is_full() && self.disk.log.purged() > purged;
+            if self.disk.log.disk_bytes() >= log_bytes && !is_catching_up && self.is_due().await {
                 Runtime::sleep(RETRY_PAUSE).await;
             }
         }
@@ -95,6 +108,20 @@ impl Reclaimer {
 
     fn state_bytes(&self) -> u64 {
         self.replica.read(&Stats).map_or(0, |stats| stats.bytes)
+    }
+
+    /// The bytes that writes must leave free beside the reserve. Fast writes could otherwise take
+    /// the room for a round's snapshot before that round begins.
+    async fn room_for_snapshot(self) -> u64 {
+        let Disk { free_space, log, snapshots, .. } = &self.disk;
+        let state_bytes = self.state_bytes();
+        let is_small = state_bytes <= free_space.reserve().saturating_mul(STATE_RESERVES_MAX);
+        if !is_small || log.disk_bytes() <= LOG_BYTES_GUARDED {
+            return 0;
+        }
+        // A round first removes the older snapshot, and one that is under way has its room.
+        let snapshots = snapshots.clone();
+        state_bytes.saturating_sub(blocking(move || snapshots.other_bytes()).await.unwrap_or(0))
     }
 
     async fn is_due(&self) -> bool {

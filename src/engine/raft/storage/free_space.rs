@@ -5,7 +5,8 @@
 //! less than the reserve is free, the node refuses entries and snapshots, doesn't stand for
 //! election, and gives up leadership. It still writes votes and other marks, which are small.
 //!
-//! The node resumes by itself once the free space reaches 125% of the reserve. See
+//! Only a snapshot can free the log, so the node may keep room for one beside the reserve. It
+//! resumes by itself once a quarter of the reserve more is free. See
 //! [`crate::leadership::eligibility`].
 
 use std::{
@@ -77,6 +78,10 @@ impl FreeSpace {
         self.full.load(Ordering::Acquire)
     }
 
+    pub fn reserve(&self) -> u64 {
+        self.reserve
+    }
+
     /// Bytes that were free at the last check.
     pub fn free_bytes(&self) -> u64 {
         self.free.load(Ordering::Acquire)
@@ -99,7 +104,19 @@ impl FreeSpace {
         self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.reserve / 8))
     }
 
-    /// Lets snapshots use most of the reserve, or stops that. Only a snapshot can free the log.
+    /// Like [`FreeSpace::holds_snapshot`], for a snapshot that begins now. That ends a loan, because
+    /// the purge after this snapshot needs room too.
+    pub async fn admits_snapshot(&self, bytes: u64) -> bool {
+        // The last check may be from before the previous snapshot.
+        if self.is_bounded() {
+            self.refresh().await;
+        }
+        let is_admitted = self.holds_snapshot(bytes);
+        self.lend_reserve(false);
+        is_admitted
+    }
+
+    /// Lets the next snapshot use most of the reserve, or stops that.
     pub fn lend_reserve(&self, is_lent: bool) {
         self.is_lent.store(is_lent, Ordering::Release);
     }
@@ -140,9 +157,10 @@ impl FreeSpace {
     }
 
     /// Checks the free space, and returns a transition if the disk has become full or usable again.
-    async fn check(&self) -> Option<Transition> {
+    /// `kept` must be free beside the reserve.
+    async fn check(&self, kept: u64) -> Option<Transition> {
         self.appended.store(0, Ordering::Release);
-        self.found(self.ask().await?)
+        self.found(self.ask().await?, kept)
     }
 
     /// Asks the file system for the free bytes. Returns `None` if that fails.
@@ -157,9 +175,9 @@ impl FreeSpace {
         blocking(move || lacks_inodes(&place)).await.unwrap_or(false)
     }
 
-    fn found(&self, free: u64) -> Option<Transition> {
+    fn found(&self, free: u64, kept: u64) -> Option<Transition> {
         self.free.store(free, Ordering::Release);
-        let full = free < if self.is_full() { enough(self.reserve) } else { self.reserve };
+        let full = free.saturating_sub(kept) < if self.is_full() { enough(self.reserve) } else { self.reserve };
         if self.full.swap(full, Ordering::AcqRel) == full {
             return None;
         }
@@ -167,9 +185,9 @@ impl FreeSpace {
         Some(if full { Transition::Full } else { Transition::Freed })
     }
 
-    /// Monitors free space until the node stops.
-    pub async fn watch(self: Arc<Self>, stopping: Stopping) {
-        let reserve = self.reserve;
+    /// Monitors free space until the node stops. `room` returns the bytes to keep for a snapshot.
+    pub async fn watch<F: Future<Output = u64>>(self: Arc<Self>, stopping: Stopping, room: impl Fn() -> F) {
+        let (reserve, mut for_snapshot) = (self.reserve, 0);
         let mut transition = self.is_full().then_some(Transition::Full);
         loop {
             let free = self.free_bytes();
@@ -184,6 +202,7 @@ impl FreeSpace {
                     tracing::error!(
                         free,
                         reserve,
+                        for_snapshot,
                         "the disk is full: this node refuses entries and gives up leadership until space is freed"
                     );
                 }
@@ -196,7 +215,8 @@ impl FreeSpace {
                 () = self.check.notified() => {}
                 () = Runtime::sleep(CHECK_EVERY) => {}
             }
-            transition = self.check().await;
+            for_snapshot = room().await;
+            transition = self.check(for_snapshot).await;
         }
     }
 }
@@ -274,8 +294,28 @@ mod tests {
             (99, Some(Transition::Full)),
         ] {
             disk.set_room(free);
-            assert_eq!(space.check().await, transition, "{free}");
+            assert_eq!(space.check(0).await, transition, "{free}");
         }
+    }
+
+    #[tokio::test]
+    async fn room_for_a_snapshot_counts_like_the_reserve() {
+        let (_disk, space) = space(150);
+        assert_eq!(space.check(50).await, None);
+        assert_eq!(space.check(51).await, Some(Transition::Full));
+        assert_eq!(space.check(26).await, None);
+        assert_eq!(space.check(0).await, Some(Transition::Freed));
+    }
+
+    #[tokio::test]
+    async fn a_loan_covers_one_snapshot_by_the_present_free_space() {
+        let (disk, space) = space(90);
+        space.lend_reserve(true);
+        assert!(space.admits_snapshot(50).await);
+        assert!(!space.admits_snapshot(50).await);
+        space.lend_reserve(true);
+        disk.set_room(50);
+        assert!(!space.admits_snapshot(50).await);
     }
 
     #[tokio::test]
@@ -284,7 +324,7 @@ mod tests {
         assert!(space.holds(50));
         assert!(!space.holds(51));
         disk.set_room(120);
-        space.check().await;
+        space.check(0).await;
         assert!(!space.holds(50));
         assert!(!space.holds(u64::MAX));
     }

@@ -327,6 +327,15 @@ impl Snapshots {
         self.inner.current.lock().as_ref().map_or(0, |current| current.bytes)
     }
 
+    /// The size of the older snapshots, and of those that are being written. This call blocks.
+    pub fn other_bytes(&self) -> u64 {
+        let Inner { files, current, .. } = &*self.inner;
+        let newest = current.lock().as_ref().map(|current| current.name.clone());
+        let is_other = |name: &String| Some(name) != newest.as_ref() && !name.ends_with(DAMAGED);
+        let others = files.list().unwrap_or_default().into_iter().filter(is_other);
+        others.map(|name| files.open(&name).map_or(0, |(_, bytes)| bytes)).sum()
+    }
+
     /// About the size of the newest snapshot before compression, which decides what writing it
     /// costs.
     pub fn plain_bytes(&self) -> u64 {
