@@ -451,6 +451,18 @@ pub struct ClusterMembersResponse {
     pub level: u32,
 }
 #[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterHeartbeatsRequest {}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterHeartbeatsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The next heartbeat is late after this many milliseconds. The time includes a margin.
+    #[prost(uint32, tag = "2")]
+    pub next_within_ms: u32,
+}
+#[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterAddLearnerRequest {
     /// 1 to 2^63 - 1. Never reuse the id of a former member.
@@ -851,6 +863,34 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("ringfence.v1.Cluster", "FileChecks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
+        /// majority and has applied what is committed. A client that waits or watches here opens one such
+        /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
+        /// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+        pub async fn heartbeats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterHeartbeatsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ClusterHeartbeatsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Cluster/Heartbeats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.Cluster", "Heartbeats"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -959,6 +999,14 @@ pub mod cluster_server {
             tonic::Response<super::ClusterFileChecksResponse>,
             tonic::Status,
         > { drop(request); Err(tonic::Status::unimplemented("file_checks")) }
+        /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
+        /// majority and has applied what is committed. A client that waits or watches here opens one such
+        /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
+        /// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+        async fn heartbeats(
+            &self,
+            request: tonic::Request<super::ClusterHeartbeatsRequest>,
+        ) -> std::result::Result<tonic::Response<BoxStream<super::ClusterHeartbeatsResponse>>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("heartbeats")) }
     }
     /// The cluster's members and their health, for operators and for clients that look for the leader.
     #[derive(Debug)]
@@ -1440,6 +1488,53 @@ pub mod cluster_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Cluster/Heartbeats" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatsSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::ServerStreamingService<
+                        super::ClusterHeartbeatsRequest,
+                    > for HeartbeatsSvc<T> {
+                        type Response = super::ClusterHeartbeatsResponse;
+                        type ResponseStream = BoxStream<super::ClusterHeartbeatsResponse>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClusterHeartbeatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::heartbeats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -433,6 +433,16 @@ pub struct ClusterMembersResponse {
     #[prost(uint32, tag = "4")]
     pub level: u32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterHeartbeatsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterHeartbeatsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The next heartbeat is late after this many milliseconds. The time includes a margin.
+    #[prost(uint32, tag = "2")]
+    pub next_within_ms: u32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterAddLearnerRequest {
     /// 1 to 2^63 - 1. Never reuse the id of a former member.
@@ -734,6 +744,28 @@ pub mod cluster_client {
             );
             self.inner.unary(request.into_request(), path, codec).await
         }
+        pub async fn heartbeats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterHeartbeatsRequest>,
+        ) -> Result<
+            tonic::Response<tonic::codec::Streaming<super::ClusterHeartbeatsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Cluster/Heartbeats",
+            );
+            self.inner.server_streaming(request.into_request(), path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -798,6 +830,15 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ClusterFileChecksRequest>,
         ) -> Result<tonic::Response<super::ClusterFileChecksResponse>, tonic::Status>;
+        type HeartbeatsStream: Stream<
+                Item = Result<super::ClusterHeartbeatsResponse, tonic::Status>,
+            >
+            + Send
+            + 'static;
+        async fn heartbeats(
+            &self,
+            request: tonic::Request<super::ClusterHeartbeatsRequest>,
+        ) -> Result<tonic::Response<Self::HeartbeatsStream>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T: Cluster, F> {
@@ -1072,6 +1113,30 @@ pub mod cluster_server {
                             response
                                 .map(|msg| {
                                     stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Cluster/Heartbeats" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::ClusterHeartbeatsRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .heartbeats(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|stream| {
+                                    stream
+                                        .map(|res| res.map(|msg| Box::new(msg) as BoxMessage))
                                         .boxed()
                                 }),
                         )

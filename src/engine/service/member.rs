@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use ringfence_consensus::Consensus;
 use ringfence_core::{
     Refusal, Request, Revision,
@@ -15,6 +16,7 @@ use crate::{
     observe::timeline::History,
     proposer::{Patience, Proposer, withdrawals::Withdrawals},
     reader::{QuorumContact, ReadError, Reader},
+    streams::Listeners,
     watch::Hub,
 };
 
@@ -31,6 +33,7 @@ pub struct Member {
     pub(crate) withdrawals: Withdrawals,
     contact: QuorumContact,
     pub(crate) history: Arc<History>,
+    pub(crate) listeners: Mutex<Listeners>,
 }
 
 /// The answering member and the revision of its state.
@@ -74,7 +77,8 @@ impl Member {
     ) -> Self {
         let (replica, stopping) = (hub.replica.clone(), proposer.inner.stopping.clone());
         let (contact, withdrawals) = (QuorumContact::new(reader.clone()), Withdrawals::start(proposer.clone()));
-        Self { cluster, id, node, proposer, reader, replica, hub, stopping, withdrawals, contact, history }
+        let listeners = Mutex::default();
+        Self { cluster, id, node, proposer, reader, replica, hub, stopping, withdrawals, contact, history, listeners }
     }
 
     /// Waits until this member takes part in the cluster, if that is likely to happen soon.

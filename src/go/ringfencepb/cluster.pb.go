@@ -1085,6 +1085,95 @@ func (x *ClusterMembersResponse) GetLevel() uint32 {
 	return 0
 }
 
+type ClusterHeartbeatsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterHeartbeatsRequest) Reset() {
+	*x = ClusterHeartbeatsRequest{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterHeartbeatsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterHeartbeatsRequest) ProtoMessage() {}
+
+func (x *ClusterHeartbeatsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterHeartbeatsRequest.ProtoReflect.Descriptor instead.
+func (*ClusterHeartbeatsRequest) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+type ClusterHeartbeatsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The next heartbeat is late after this many milliseconds. The time includes a margin.
+	NextWithinMs  uint32 `protobuf:"varint,2,opt,name=next_within_ms,json=nextWithinMs,proto3" json:"next_within_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterHeartbeatsResponse) Reset() {
+	*x = ClusterHeartbeatsResponse{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterHeartbeatsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterHeartbeatsResponse) ProtoMessage() {}
+
+func (x *ClusterHeartbeatsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterHeartbeatsResponse.ProtoReflect.Descriptor instead.
+func (*ClusterHeartbeatsResponse) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ClusterHeartbeatsResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ClusterHeartbeatsResponse) GetNextWithinMs() uint32 {
+	if x != nil {
+		return x.NextWithinMs
+	}
+	return 0
+}
+
 type ClusterAddLearnerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 2^63 - 1. Never reuse the id of a former member.
@@ -1097,7 +1186,7 @@ type ClusterAddLearnerRequest struct {
 
 func (x *ClusterAddLearnerRequest) Reset() {
 	*x = ClusterAddLearnerRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1198,7 @@ func (x *ClusterAddLearnerRequest) String() string {
 func (*ClusterAddLearnerRequest) ProtoMessage() {}
 
 func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1211,7 @@ func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*ClusterAddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterAddLearnerRequest) GetNodeId() uint64 {
@@ -1157,7 +1246,7 @@ type ClusterPromoteRequest struct {
 
 func (x *ClusterPromoteRequest) Reset() {
 	*x = ClusterPromoteRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1258,7 @@ func (x *ClusterPromoteRequest) String() string {
 func (*ClusterPromoteRequest) ProtoMessage() {}
 
 func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1271,7 @@ func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterPromoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterPromoteRequest) GetNodeId() uint64 {
@@ -1211,7 +1300,7 @@ type ClusterRemoveRequest struct {
 
 func (x *ClusterRemoveRequest) Reset() {
 	*x = ClusterRemoveRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1312,7 @@ func (x *ClusterRemoveRequest) String() string {
 func (*ClusterRemoveRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1325,7 @@ func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterRemoveRequest) GetNodeId() uint64 {
@@ -1263,7 +1352,7 @@ type ClusterTransferLeaderRequest struct {
 
 func (x *ClusterTransferLeaderRequest) Reset() {
 	*x = ClusterTransferLeaderRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1364,7 @@ func (x *ClusterTransferLeaderRequest) String() string {
 func (*ClusterTransferLeaderRequest) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1377,7 @@ func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterTransferLeaderRequest) GetNodeId() uint64 {
@@ -1309,7 +1398,7 @@ type ClusterTransferLeaderResponse struct {
 
 func (x *ClusterTransferLeaderResponse) Reset() {
 	*x = ClusterTransferLeaderResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1410,7 @@ func (x *ClusterTransferLeaderResponse) String() string {
 func (*ClusterTransferLeaderResponse) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[15]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1423,7 @@ func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterTransferLeaderResponse) GetHeader() *ResponseHeader {
@@ -1359,7 +1448,7 @@ type ClusterBackupRequest struct {
 
 func (x *ClusterBackupRequest) Reset() {
 	*x = ClusterBackupRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1460,7 @@ func (x *ClusterBackupRequest) String() string {
 func (*ClusterBackupRequest) ProtoMessage() {}
 
 func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[16]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1473,7 @@ func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupRequest.ProtoReflect.Descriptor instead.
 func (*ClusterBackupRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type ClusterBackupResponse struct {
@@ -1408,7 +1497,7 @@ type ClusterBackupResponse struct {
 
 func (x *ClusterBackupResponse) Reset() {
 	*x = ClusterBackupResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1509,7 @@ func (x *ClusterBackupResponse) String() string {
 func (*ClusterBackupResponse) ProtoMessage() {}
 
 func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[17]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1522,7 @@ func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupResponse.ProtoReflect.Descriptor instead.
 func (*ClusterBackupResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterBackupResponse) GetHeader() *ResponseHeader {
@@ -1577,7 +1666,11 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12.\n" +
 	"\amembers\x18\x02 \x03(\v2\x14.ringfence.v1.MemberR\amembers\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\x04R\x06leader\x12\x14\n" +
-	"\x05level\x18\x04 \x01(\rR\x05level\"}\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\"\x1a\n" +
+	"\x18ClusterHeartbeatsRequest\"w\n" +
+	"\x19ClusterHeartbeatsResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12$\n" +
+	"\x0enext_within_ms\x18\x02 \x01(\rR\fnextWithinMs\"}\n" +
 	"\x18ClusterAddLearnerRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -1600,7 +1693,7 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x1a\n" +
 	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete2\xb1\x06\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete2\x92\a\n" +
 	"\aCluster\x12Q\n" +
 	"\x06Status\x12\".ringfence.v1.ClusterStatusRequest\x1a#.ringfence.v1.ClusterStatusResponse\x12T\n" +
 	"\aMembers\x12#.ringfence.v1.ClusterMembersRequest\x1a$.ringfence.v1.ClusterMembersResponse\x12Z\n" +
@@ -1612,7 +1705,9 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06Backup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12X\n" +
 	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12]\n" +
 	"\n" +
-	"FileChecks\x12&.ringfence.v1.ClusterFileChecksRequest\x1a'.ringfence.v1.ClusterFileChecksResponseB\rZ\v./ringfenceb\x06proto3"
+	"FileChecks\x12&.ringfence.v1.ClusterFileChecksRequest\x1a'.ringfence.v1.ClusterFileChecksResponse\x12_\n" +
+	"\n" +
+	"Heartbeats\x12&.ringfence.v1.ClusterHeartbeatsRequest\x1a'.ringfence.v1.ClusterHeartbeatsResponse0\x01B\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_cluster_proto_rawDescOnce sync.Once
@@ -1626,7 +1721,7 @@ func file_ringfence_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_cluster_proto_rawDescData
 }
 
-var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_ringfence_v1_cluster_proto_goTypes = []any{
 	(*ClusterStatusRequest)(nil),          // 0: ringfence.v1.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil),         // 1: ringfence.v1.ClusterStatusResponse
@@ -1639,52 +1734,57 @@ var file_ringfence_v1_cluster_proto_goTypes = []any{
 	(*Member)(nil),                        // 8: ringfence.v1.Member
 	(*ClusterMembersRequest)(nil),         // 9: ringfence.v1.ClusterMembersRequest
 	(*ClusterMembersResponse)(nil),        // 10: ringfence.v1.ClusterMembersResponse
-	(*ClusterAddLearnerRequest)(nil),      // 11: ringfence.v1.ClusterAddLearnerRequest
-	(*ClusterPromoteRequest)(nil),         // 12: ringfence.v1.ClusterPromoteRequest
-	(*ClusterRemoveRequest)(nil),          // 13: ringfence.v1.ClusterRemoveRequest
-	(*ClusterTransferLeaderRequest)(nil),  // 14: ringfence.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 15: ringfence.v1.ClusterTransferLeaderResponse
-	(*ClusterBackupRequest)(nil),          // 16: ringfence.v1.ClusterBackupRequest
-	(*ClusterBackupResponse)(nil),         // 17: ringfence.v1.ClusterBackupResponse
-	(*ResponseHeader)(nil),                // 18: ringfence.v1.ResponseHeader
-	(Consistency)(0),                      // 19: ringfence.v1.Consistency
+	(*ClusterHeartbeatsRequest)(nil),      // 11: ringfence.v1.ClusterHeartbeatsRequest
+	(*ClusterHeartbeatsResponse)(nil),     // 12: ringfence.v1.ClusterHeartbeatsResponse
+	(*ClusterAddLearnerRequest)(nil),      // 13: ringfence.v1.ClusterAddLearnerRequest
+	(*ClusterPromoteRequest)(nil),         // 14: ringfence.v1.ClusterPromoteRequest
+	(*ClusterRemoveRequest)(nil),          // 15: ringfence.v1.ClusterRemoveRequest
+	(*ClusterTransferLeaderRequest)(nil),  // 16: ringfence.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 17: ringfence.v1.ClusterTransferLeaderResponse
+	(*ClusterBackupRequest)(nil),          // 18: ringfence.v1.ClusterBackupRequest
+	(*ClusterBackupResponse)(nil),         // 19: ringfence.v1.ClusterBackupResponse
+	(*ResponseHeader)(nil),                // 20: ringfence.v1.ResponseHeader
+	(Consistency)(0),                      // 21: ringfence.v1.Consistency
 }
 var file_ringfence_v1_cluster_proto_depIdxs = []int32{
-	18, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
 	2,  // 1: ringfence.v1.ClusterStatusResponse.members:type_name -> ringfence.v1.MemberStatus
 	8,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
 	4,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
 	3,  // 4: ringfence.v1.MemberStatus.links:type_name -> ringfence.v1.PeerLink
-	18, // 5: ringfence.v1.ClusterFileChecksResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 5: ringfence.v1.ClusterFileChecksResponse.header:type_name -> ringfence.v1.ResponseHeader
 	7,  // 6: ringfence.v1.ClusterFileChecksResponse.members:type_name -> ringfence.v1.FileChecks
-	19, // 7: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
-	18, // 8: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
+	21, // 7: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
+	20, // 8: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
 	8,  // 9: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
-	18, // 10: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
-	18, // 11: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 12: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
-	9,  // 13: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
-	11, // 14: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
-	12, // 15: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
-	13, // 16: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
-	14, // 17: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
-	16, // 18: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
-	16, // 19: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
-	5,  // 20: ringfence.v1.Cluster.FileChecks:input_type -> ringfence.v1.ClusterFileChecksRequest
-	1,  // 21: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
-	10, // 22: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 23: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 24: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 25: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
-	15, // 26: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
-	17, // 27: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
-	17, // 28: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
-	6,  // 29: ringfence.v1.Cluster.FileChecks:output_type -> ringfence.v1.ClusterFileChecksResponse
-	21, // [21:30] is the sub-list for method output_type
-	12, // [12:21] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	20, // 10: ringfence.v1.ClusterHeartbeatsResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 11: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 12: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 13: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
+	9,  // 14: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
+	13, // 15: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
+	14, // 16: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
+	15, // 17: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
+	16, // 18: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
+	18, // 19: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
+	18, // 20: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
+	5,  // 21: ringfence.v1.Cluster.FileChecks:input_type -> ringfence.v1.ClusterFileChecksRequest
+	11, // 22: ringfence.v1.Cluster.Heartbeats:input_type -> ringfence.v1.ClusterHeartbeatsRequest
+	1,  // 23: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
+	10, // 24: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 25: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 26: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
+	10, // 27: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
+	17, // 28: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
+	19, // 29: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
+	19, // 30: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
+	6,  // 31: ringfence.v1.Cluster.FileChecks:output_type -> ringfence.v1.ClusterFileChecksResponse
+	12, // 32: ringfence.v1.Cluster.Heartbeats:output_type -> ringfence.v1.ClusterHeartbeatsResponse
+	23, // [23:33] is the sub-list for method output_type
+	13, // [13:23] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_cluster_proto_init() }
@@ -1700,7 +1800,7 @@ func file_ringfence_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_cluster_proto_rawDesc), len(file_ringfence_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

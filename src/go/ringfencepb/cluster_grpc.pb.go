@@ -27,6 +27,7 @@ const (
 	Cluster_Backup_FullMethodName         = "/ringfence.v1.Cluster/Backup"
 	Cluster_StaleBackup_FullMethodName    = "/ringfence.v1.Cluster/StaleBackup"
 	Cluster_FileChecks_FullMethodName     = "/ringfence.v1.Cluster/FileChecks"
+	Cluster_Heartbeats_FullMethodName     = "/ringfence.v1.Cluster/Heartbeats"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -65,6 +66,11 @@ type ClusterClient interface {
 	// Says when each member last checked its files, and what it found. The other members' figures
 	// are about a second old. It never waits for a leader.
 	FileChecks(ctx context.Context, in *ClusterFileChecksRequest, opts ...grpc.CallOption) (*ClusterFileChecksResponse, error)
+	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
+	// majority and has applied what is committed. A client that waits or watches here opens one such
+	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
+	// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+	Heartbeats(ctx context.Context, in *ClusterHeartbeatsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterHeartbeatsResponse], error)
 }
 
 type clusterClient struct {
@@ -183,6 +189,25 @@ func (c *clusterClient) FileChecks(ctx context.Context, in *ClusterFileChecksReq
 	return out, nil
 }
 
+func (c *clusterClient) Heartbeats(ctx context.Context, in *ClusterHeartbeatsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterHeartbeatsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[2], Cluster_Heartbeats_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ClusterHeartbeatsRequest, ClusterHeartbeatsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_HeartbeatsClient = grpc.ServerStreamingClient[ClusterHeartbeatsResponse]
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -219,6 +244,11 @@ type ClusterServer interface {
 	// Says when each member last checked its files, and what it found. The other members' figures
 	// are about a second old. It never waits for a leader.
 	FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error)
+	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
+	// majority and has applied what is committed. A client that waits or watches here opens one such
+	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
+	// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+	Heartbeats(*ClusterHeartbeatsRequest, grpc.ServerStreamingServer[ClusterHeartbeatsResponse]) error
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -255,6 +285,9 @@ func (UnimplementedClusterServer) StaleBackup(*ClusterBackupRequest, grpc.Server
 }
 func (UnimplementedClusterServer) FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FileChecks not implemented")
+}
+func (UnimplementedClusterServer) Heartbeats(*ClusterHeartbeatsRequest, grpc.ServerStreamingServer[ClusterHeartbeatsResponse]) error {
+	return status.Error(codes.Unimplemented, "method Heartbeats not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -425,6 +458,17 @@ func _Cluster_FileChecks_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Heartbeats_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ClusterHeartbeatsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServer).Heartbeats(m, &grpc.GenericServerStream[ClusterHeartbeatsRequest, ClusterHeartbeatsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Cluster_HeartbeatsServer = grpc.ServerStreamingServer[ClusterHeartbeatsResponse]
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -470,6 +514,11 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "StaleBackup",
 			Handler:       _Cluster_StaleBackup_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Heartbeats",
+			Handler:       _Cluster_Heartbeats_Handler,
 			ServerStreams: true,
 		},
 	},

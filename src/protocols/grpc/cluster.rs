@@ -1,5 +1,6 @@
 //! `ringfence.v1.Cluster`.
 
+use futures::stream::{self, BoxStream};
 use ringfence_consensus::{Admin, AdminDone, Member};
 use ringfence_core::query::Stats;
 use ringfence_input::address;
@@ -8,6 +9,7 @@ use ringfence_service::{
     Freshness, Service,
     account::{id_of, member},
     members::Members,
+    streams::HeartbeatStream,
 };
 use tonic::{Request, Response, Status};
 
@@ -18,6 +20,8 @@ use crate::{
     convert_request::freshness,
     errors::{Fault, Reply, invalid, status},
 };
+
+type Heartbeats = BoxStream<'static, Result<v1::ClusterHeartbeatsResponse, Status>>;
 
 /// The `Cluster` service. Clones share their state.
 #[derive(Clone)]
@@ -94,6 +98,19 @@ impl cluster_server::Cluster for Cluster {
     async fn file_checks(&self, _: Request<v1::ClusterFileChecksRequest>) -> Reply<v1::ClusterFileChecksResponse> {
         let members = self.members.file_checks().into_values().collect();
         Ok(Response::new(v1::ClusterFileChecksResponse { header: header(&self.service, 0), members }))
+    }
+
+    #[cfg(madsim)]
+    type HeartbeatsStream = Heartbeats;
+
+    async fn heartbeats(&self, _: Request<v1::ClusterHeartbeatsRequest>) -> Reply<Heartbeats> {
+        let heartbeats = HeartbeatStream::open(&self.service);
+        Ok(Response::new(Box::pin(stream::try_unfold(heartbeats, |mut heartbeats| async {
+            let heartbeat = heartbeats.next().await.map_err(status)?;
+            let header = Some(response_header(heartbeat.header));
+            let next_within_ms = heartbeat.next_within.as_millis().try_into().unwrap_or(u32::MAX);
+            Ok(Some((v1::ClusterHeartbeatsResponse { header, next_within_ms }, heartbeats)))
+        }))))
     }
 
     async fn members(&self, request: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {

@@ -34,7 +34,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let (package, method) = name.split_once(':').ok_or(USAGE)?;
         let path = out.join(format!("{package}.rs"));
         let code = fs::read_to_string(&path).map_err(|error| format!("can't read the package {package}: {error}"))?;
-        fs::write(path, with_default_body(&code, method).ok_or(format!("no server trait has `{method}`"))?)?;
+        let code = with_default_body(&code, method).ok_or(format!("no server trait has `{method}`"))?;
+        fs::write(path, with_boxed_stream(&code, method).unwrap_or(code))?;
     }
     Ok(())
 }
@@ -60,4 +61,17 @@ fn with_default_body(code: &str, method: &str) -> Option<String> {
     let declaration = code.find(&format!("  async fn {method}("))?;
     let (before, after) = code.split_at(declaration + code[declaration..].find(';')?);
     Some(format!("{before} {{ drop(request); Err(tonic::Status::unimplemented({method:?})) }}{}", &after[1..]))
+}
+
+/// Replaces a streaming method's associated type, which can have no default, by a boxed stream.
+/// Returns `None` for a unary method.
+fn with_boxed_stream(code: &str, method: &str) -> Option<String> {
+    let capitalize = |word: &str| word[..1].to_uppercase() + &word[1..];
+    let name = method.split('_').map(capitalize).collect::<String>() + "Stream";
+    let declared = code.find(&format!("type {name}:"))?;
+    let (start, end) = (code[..declared].rfind("///")?, declared + code[declared..].find(';')? + 1);
+    let item = code[declared..end].split_once("Result<")?.1.split_once(',')?.0.trim();
+    let boxed = format!("BoxStream<{item}>");
+    let code = format!("{}{}", &code[..start], code[end..].trim_start());
+    Some(code.replace(&format!("Self::{name}"), &boxed).replace(&format!("T::{name}"), &boxed))
 }

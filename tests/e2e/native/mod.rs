@@ -3,6 +3,7 @@
 mod client;
 mod elections;
 mod gzip;
+mod heartbeats;
 mod holds;
 mod keys;
 mod lock_entries;

@@ -12,7 +12,8 @@ use super::{deadline, early, health, reflection, refusals, router, unary};
 use crate::{cluster::Cluster, frontend::Frontend};
 
 /// The paths of long-running calls: those that wait for other clients, and streams that stay open.
-const LASTING: [&str; 8] = [
+const LASTING: [&str; 9] = [
+    "/ringfence.v1.Cluster/Heartbeats",
     "/ringfence.v1.Lock/Acquire",
     "/ringfence.v1.Lock/AcquireAll",
     "/ringfence.v1.Election/Campaign",
