@@ -170,6 +170,8 @@ const jobs = {
 const actions = {
   check: ({ id }) => say(id, "held", holds[id].lock.held),
   put: ({ id, name, value }) => report(id, "written", holds[id].lock.kv.put(name, value)),
+  write: ({ id, name, value }) => report(id, "written", client.kv.put(name, value)),
+  delete: ({ id, name }) => report(id, "written", client.kv.delete(name)),
   proclaim({ id, value }) {
     const term = /** @type {import("ringfence").Term} */ (holds[id].lock);
     return report(id, "proclaimed", term.proclaim(value));

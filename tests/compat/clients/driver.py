@@ -209,11 +209,20 @@ class Job:
                 say(self.command, "change", [changes[0].revision, len(changes)])
 
 
+async def write(client: Client, command: Command) -> None:
+    if command["do"] == "delete":
+        await report(command, "written", client.kv.delete(command["name"]))
+    else:
+        await report(command, "written", client.kv.put(command["name"], command["value"]))
+
+
 async def main() -> None:
     lines = asyncio.StreamReader(limit=1 << 20)
     protocol = asyncio.StreamReaderProtocol(lines)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
     client, jobs = Client(timeout=60), {}
+    # The loop keeps only weak references to tasks.
+    writes: set[asyncio.Task[None]] = set()
     async for line in lines:
         command = json.loads(line)
         match command["do"]:
@@ -221,6 +230,9 @@ async def main() -> None:
                 jobs[command["id"]] = Job(client, command)
             case "cancel":
                 jobs[command["id"]].task.cancel()
+            case "write" | "delete":
+                writes.add(task := asyncio.create_task(write(client, command)))
+                task.add_done_callback(writes.discard)
             case "holders":
                 holders = await client.holders(command["name"])
                 say(command, "holders", [[one.token, one.value.decode()] for one in holders])

@@ -351,6 +351,15 @@ async fn work(job: &Value, inbox: &mut mpsc::UnboundedReceiver<Value>, lock: &He
     }
 }
 
+async fn write(client: Client, command: Value) {
+    let key = text(&command, "name");
+    let result = match text(&command, "do") {
+        "delete" => describe(client.kv().delete(key).await),
+        _ => describe(client.kv().put(key, text(&command, "value")).await),
+    };
+    say(&command, "written", result);
+}
+
 fn tasks_and_threads() -> std::io::Result<usize> {
     let threads = std::fs::read_dir("/proc/self/task")?.flatten();
     let names = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());
@@ -377,6 +386,9 @@ async fn main() -> Result<(), WorkError> {
                 statuses.insert(text(&command, "id").to_owned(), status.clone());
                 let client = client.clone().ok_or("the client is closed")?;
                 tokio::spawn(Job { client, command, inbox, status }.run());
+            }
+            "write" | "delete" => {
+                tokio::spawn(write(client.clone().ok_or("the client is closed")?, command));
             }
             "holders" => {
                 let locks = client.as_ref().ok_or("the client is closed")?.locks();

@@ -17,6 +17,8 @@ are milliseconds. A result is "" for success, "timeout", "compacted", or any oth
 | hang | name, ttl, limit of the hold | Two jobs want the lock: acquired. At `finish`: working |
 | check | | held: the client's local check |
 | put | name, value | written: the result of a fenced write |
+| write | name, value | written: the result of a plain write. The driver reads on meanwhile |
+| delete | name | written: the same for a deletion |
 | proclaim | value | proclaimed: the result |
 | holders | name | holders: a list of [token, value] |
 | status | | status: [the state of a `serve`, its last error or ""] |

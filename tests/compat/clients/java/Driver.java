@@ -50,6 +50,15 @@ final class Driver {
       System.out.println(JSON.toJson(Map.of("id", id, "event", event, "value", result)));
     }
 
+    String write(Ringfence client) throws InterruptedException {
+      if (action.equals("delete")) {
+        client.kv().delete(name);
+      } else {
+        client.kv().put(name, value);
+      }
+      return "";
+    }
+
     void report(String event, Callable<String> call) {
       try {
         Optional.ofNullable(call.call()).ifPresent(result -> say(event, result));
@@ -357,6 +366,8 @@ final class Driver {
       switch (command.action) {
         case "check" -> command.say("held", target.held.isHeld());
         case "put" -> command.report("written", () -> target.put(command));
+        case "write", "delete" ->
+            new Thread(() -> command.report("written", () -> command.write(client))).start();
         case "proclaim" -> command.report("proclaimed", () -> target.proclaim(command));
         case "holders" -> {
           var holders = client.holders(command.name).stream();

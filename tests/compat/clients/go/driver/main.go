@@ -40,6 +40,15 @@ func describe(err error) string {
 	return err.Error()
 }
 
+func (c command) writePlainly(kv ringfence.KV) (err error) {
+	if c.Do == "delete" {
+		_, err = kv.Delete(context.Background(), c.Name)
+	} else {
+		_, err = kv.Put(context.Background(), c.Name, []byte(c.Value))
+	}
+	return err
+}
+
 type job struct {
 	command
 	inbox  chan command
@@ -279,6 +288,8 @@ func main() {
 			go func() { next.say("ended", describe(started.run(ctx, client))) }()
 		case "cancel":
 			jobs[next.ID].cancel()
+		case "write", "delete":
+			go func() { next.say("written", describe(next.writePlainly(client.KV()))) }()
 		case "holders":
 			holders, err := client.Holders(context.Background(), next.Name)
 			if err != nil {
