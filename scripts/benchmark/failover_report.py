@@ -39,7 +39,7 @@ METHOD = [
     "**Own client** is eight writers with the system's Rust client, which knows all members. Eight "
     "more clients take locks, and their failed calls count too. Ringfence's writers call the "
     "leader without a session, so each has [one unknown outcome](clients.md#retries) when it is "
-    "lost, and first [waits for a frozen one](clients.md#a-silent-leader).",
+    "lost, and first [waits for a frozen one](clients.md#numbered-writes).",
     "**Ringfence's short wait after a kill needs a closed port.** Its followers see that the "
     "leader's machine refuses connections, and vote at once. After a power cut, a hang or a "
     "partition they wait for a timeout, as etcd's do.",

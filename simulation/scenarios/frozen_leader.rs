@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 use super::steps::{ABOVE, DEADLINE, agreed, said};
 use crate::{
     availability::serves,
-    world::{World, client},
+    world::{World, client, endpoint},
 };
 
 /// The time by which a client's call may trail the plain caller's.
 const BEHIND_MAX: Duration = Duration::from_millis(300);
-/// The further time in which a put without a session gives up, since it can't be repeated.
+/// The further time in which a put without a number gives up, since it can't be repeated.
 const GIVES_UP_WITHIN: Duration = Duration::from_millis(1500);
 /// The longest pause that fails no call, by docs/guarantees.md.
 const HICCUP: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
 }
 
 async fn put_through_hiccup(world: World, leader: u64) -> Result<(), String> {
-    let (client, _) = connected(leader).await?;
+    let client = unnumbered(leader).await?;
     world.pause(leader);
     let resumed = async {
         sleep(HICCUP).await;
@@ -46,7 +46,7 @@ async fn calls(world: World, leader: u64, follower: u64) -> Result<(), String> {
     let (locker, _) = connected(leader).await?;
     let (waiter, waiters_session) = connected(leader).await?;
     let (_, writers_session) = connected(leader).await?;
-    let (writer, _) = connected(leader).await?;
+    let writer = unnumbered(leader).await?;
     sleep(Duration::from_secs(1)).await;
 
     world.pause(leader);
@@ -62,7 +62,7 @@ async fn calls(world: World, leader: u64, follower: u64) -> Result<(), String> {
     });
     let (plain, lock, wait, put, doubt) = try_join5(plain, lock, wait, put, doubt).await?;
     if doubt > plain + GIVES_UP_WITHIN {
-        return Err(format!("a put without a session gave up only after {doubt:?}"));
+        return Err(format!("a put without a number gave up only after {doubt:?}"));
     }
     for (call, time) in [("a lock", lock), ("a lock in a shared session", wait), ("a session's put", put)] {
         if time > plain + BEHIND_MAX {
@@ -78,6 +78,13 @@ async fn connected(leader: u64) -> Result<(Client, Session), String> {
     client.cluster().members().await.map_err(said)?;
     let session = client.open_session(Default::default()).await.map_err(said)?;
     Ok((client, session))
+}
+
+/// Returns a client that knows the leader, and can't repeat its writes.
+async fn unnumbered(leader: u64) -> Result<Client, String> {
+    let client = Client::builder([endpoint(leader)]).deadline(DEADLINE).numbered_writes(false).build().map_err(said)?;
+    client.cluster().members().await.map_err(said)?;
+    Ok(client)
 }
 
 async fn timed<T>(call: impl Future<Output = Result<T, String>>) -> Result<Duration, String> {

@@ -36,6 +36,7 @@ mod replication_goes_on;
 mod restore;
 mod restore_everywhere;
 mod second_cluster;
+mod silent_members;
 mod steps;
 mod write_fates;
 
@@ -197,6 +198,12 @@ pub const ALL: &[Scenario] = &[
         about: "the leader freezes, and clients reach its successor about as soon as a plain caller does",
         plan: || default_timeouts(3),
         script: |world| Box::pin(frozen_leader::script(world)),
+    },
+    Scenario {
+        name: "silent-members",
+        about: "a client's member is killed, frozen or cut off: no call fails, and all goes on within a second",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(silent_members::script(world)),
     },
     Scenario {
         name: "late-batch",

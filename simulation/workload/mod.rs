@@ -53,6 +53,8 @@ mod start;
 mod steady;
 mod stop;
 #[cfg(madsim)]
+mod unshaken;
+#[cfg(madsim)]
 mod voters;
 mod watches;
 mod worker;

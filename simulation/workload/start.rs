@@ -96,7 +96,8 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     let (plan, commands) = (testbed.plan(), &weights.commands);
     if plan.hiccups {
         let servers = testbed.servers().into_iter().filter(|server| Some(*server) != plan.failing_leader);
-        return servers.flat_map(super::steady::workers).map(|kind| (kind, 1)).collect();
+        let callers = servers.flat_map(super::steady::workers).chain(super::unshaken::workers());
+        return callers.map(|kind| (kind, 1)).collect();
     }
     let if_allowed = |technique: Technique, number: u64| if plan.allows(technique) { number } else { 0 };
     let mut all = vec![

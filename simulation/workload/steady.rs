@@ -17,7 +17,7 @@ use crate::history::{
 };
 
 /// The longest hiccup, and an election with a split vote.
-const DELAY_MAX: Duration = Duration::from_secs(3);
+pub(super) const DELAY_MAX: Duration = Duration::from_secs(3);
 const TTL_MS: u64 = 30_000;
 const LOCK: &str = "l/steady";
 
@@ -44,7 +44,7 @@ fn once_ready<F: Future<Output = ()> + Send + 'static>(caller: GrpcCaller, work:
 }
 
 /// Makes a call, and records how it ended.
-async fn try_once<T, E: ToString>(
+pub(super) async fn try_once<T, E: ToString>(
     recorder: history::Recorder,
     (what, server): (&'static str, Server),
     call: impl Future<Output = Result<T, E>>,

@@ -140,13 +140,8 @@ impl Worker {
             return;
         }
         let policy = ringfence_client::RetryPolicy { attempts_max: self.rng.random_range(2..=3), ..Default::default() };
-        let endpoints = self.common.testbed.servers().into_iter().map(crate::world::endpoint);
-        let client = Client::builder(endpoints)
-            .deadline(DEADLINE_MAX)
-            .retry(policy)
-            .without_lease_thread()
-            .build()
-            .expect("valid endpoints");
+        let builder = self.common.testbed.builder(&self.common.testbed.servers(), DEADLINE_MAX);
+        let client = builder.retry(policy).without_lease_thread().build().expect("valid endpoints");
         self.shared =
             Arc::new(ClientState { me: self.me(), client, pinned: Mutex::default(), seen: AtomicU64::new(0) });
     }

@@ -9,14 +9,14 @@ use std::{
 };
 
 use madsim::{runtime::Handle, task::NodeId};
-use ringfence_client::Client;
+use ringfence_client::{Client, ClientBuilder};
 use ringfence_probes::hooks::Happening;
 use ringfence_raft::{MemoryDisk, Node};
 use ringfence_replica::Replica;
 use ringfence_service::Service;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Plan, Setup, client, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
+use super::{Plan, Setup, endpoint, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
 use crate::history::{Machine, Recorder, Time};
 
 /// The largest clock drift under which the guarantees still hold, in parts per million. Leases
@@ -227,7 +227,14 @@ impl World {
     /// Creates a client that knows these servers. Create and use it only on a client's machine; see
     /// [`World::spawn_on_client`].
     pub fn client(&self, servers: &[u64], deadline: Duration) -> Result<Client, String> {
-        client(servers, deadline)
+        self.builder(servers, deadline).build().map_err(|error| error.to_string())
+    }
+
+    /// In most seeds plain writes get no numbers, because a number would hide a write that the
+    /// servers apply twice.
+    pub fn builder(&self, servers: &[u64], deadline: Duration) -> ClientBuilder {
+        let is_numbered = self.plan().hiccups || self.plan().seed.is_multiple_of(4);
+        Client::builder(servers.iter().map(|id| endpoint(*id))).deadline(deadline).numbered_writes(is_numbered)
     }
 
     /// Spawns `work` on a client's machine.

@@ -22,6 +22,11 @@ export interface ClientOptions {
   passwordFile?: string;
   /** Limits one request with its retries, but no wait for a lock or a change. Default: 10 000. */
   timeout?: number;
+  /**
+   * False saves the session with which the client repeats a write whose answer was lost.
+   * Default: RINGFENCE_NUMBERED_WRITES, then true.
+   */
+  numberedWrites?: boolean;
 }
 
 export interface Abortable {

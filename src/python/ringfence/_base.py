@@ -61,6 +61,7 @@ class BaseClient:
         user: str | None = None,
         password_file: File | None = None,
         timeout: Seconds | None = None,
+        numbered_writes: bool | None = None,
     ) -> None:
         """Checks the settings. The client connects at its first call.
 
@@ -69,11 +70,14 @@ class BaseClient:
         from `ringfence login`. With `user` and `password_file`, the client logs in by itself.
         `timeout` limits one request with its retries, but no wait for a lock or a change. By
         default it is 10 seconds, and longer while a transfer progresses.
+        `numbered_writes=False`, or RINGFENCE_NUMBERED_WRITES, saves the session with which the
+        client repeats a write whose answer was lost.
         """
         files = {"cacert": cacert, "cert": cert, "certKey": cert_key, "credentials": credentials}
         files["passwordFile"] = password_file
         paths = {name: os.fsdecode(file) for name, file in files.items() if file is not None}
-        opened = run("connect", endpoints=endpoints, user=user, timeout=timeout, **paths)
+        options = {"user": user, "timeout": timeout, "numberedWrites": numbered_writes}
+        opened = run("connect", endpoints=endpoints, **options, **paths)
         self._settings = {**opened["settings"], "timeout": timeout}
         self._handles: dict[int, Handle] = {os.getpid(): opened["handle"]}
         process().add_client(self)

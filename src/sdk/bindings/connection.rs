@@ -13,7 +13,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use ringfence_client::{
     Client, Error,
-    environment::{Login, Settings, endpoints, endpoints::Endpoints},
+    environment::{Login, Settings, endpoints, endpoints::Endpoints, numbered_writes},
 };
 use tokio::{sync::oneshot, time::timeout};
 
@@ -74,6 +74,7 @@ impl Connections {
         login.user = arguments.optional("user", Arguments::text)?;
         login.password_file = arguments.optional("passwordFile", password_file)?;
         let deadline = arguments.optional("timeout", Arguments::positive_duration)?;
+        let numbered = arguments.optional("numberedWrites", Arguments::flag)?;
         // The test kit's clients ignore the developer's environment variables.
         let is_isolated = arguments.flag("isolated")?;
         arguments.finish()?;
@@ -85,12 +86,16 @@ impl Connections {
         for path in files.into_iter().chain([&mut login.password_file]).flatten().filter(|path| path.exists()) {
             *path = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
         }
-        let mut builder = login.builder(&settings).map_err(Error::from)?.without_lease_thread();
+        let numbered = match numbered {
+            None if !is_isolated => numbered_writes().map_err(Error::from)?,
+            given => given.unwrap_or(true),
+        };
+        let mut builder = login.builder(&settings).map_err(Error::from)?.without_lease_thread().numbered_writes(numbered);
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }
         let connection = Arc::new(self.register(builder.build()?));
-        Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings, login))]))
+        Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings, login, numbered))]))
     }
 
     fn register(&self, client: Client) -> Connection {
@@ -133,13 +138,14 @@ pub fn null_if_closed(failure: Failure) -> Result<Value> {
     if failure.code == Failure::closed().code { Ok(Value::Null) } else { Err(failure) }
 }
 
-fn describe(settings: Settings, login: Login) -> Value {
+fn describe(settings: Settings, login: Login, numbered: bool) -> Value {
     let path = |path: Option<PathBuf>| path.map(|path| path.display().to_string()).into();
     Value::map([
         ("endpoints", settings.urls().0.into()),
         ("credentials", path(settings.token_file().filter(|_| login.user.is_none()))),
         ("user", login.user.into()),
         ("passwordFile", path(login.password_file)),
+        ("numberedWrites", numbered.into()),
         ("cacert", path(settings.cacert)),
         ("cert", path(settings.cert)),
         ("certKey", path(settings.cert_key)),

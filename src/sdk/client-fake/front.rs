@@ -52,7 +52,8 @@ impl Front {
                 tokio::spawn(pass_on(stream, behind, others.clone()));
             }
         });
-        let client = builder(std::slice::from_ref(&node)).build().unwrap();
+        // Only a write without a number shows what the client knows about a lost call.
+        let client = builder(std::slice::from_ref(&node)).numbered_writes(false).build().unwrap();
         Self { world: cluster, node, client, links, accepted }
     }
 

@@ -61,7 +61,10 @@ impl Context {
         let credentials = global.token.credentials.clone();
         let settings = Settings { endpoints: Some(global.endpoints.clone()), cacert, cert, cert_key, credentials };
         let (endpoints, login) = (settings.urls(), Login { file: settings.token_file() });
-        let mut builder = settings.builder()?.without_lease_thread();
+        let mut builder = settings
+            .builder()?
+            .without_lease_thread()
+            .numbered_writes(ringfence_client::environment::numbered_writes()?);
         if let Some(timeout) = global.timeout {
             builder = builder.deadline(timeout).connect_timeout(timeout.min(Duration::from_secs(2)));
         }

@@ -112,6 +112,7 @@ async fn dispatch(cli: Cli) -> Done {
         done = command(&context, cli.command) => done,
         code = signals::end_first_process(), if !caught => Ok(code),
     };
+    context.client.close_write_sessions().await;
     match done {
         Err(failure) => Err(context.explain(failure).await),
         done => done,

@@ -55,6 +55,7 @@ async fn a_contended_lock_has_one_holder_and_growing_tokens() {
     let order: Vec<u64> = order.versions.iter().rev().map(|version| text(&version.kv.value).parse().unwrap()).collect();
     assert_eq!(order, tokens.into_iter().collect::<Vec<_>>(), "granted in the order of the tokens, each once");
     assert_eq!(client.locks().describe("l", 0).await.unwrap().owners, []);
+    client.close_write_sessions().await;
     assert!(client.sessions().list(0, 0).await.unwrap().items.is_empty(), "each closed the session it opened");
 }
 

@@ -236,15 +236,19 @@ impl Follower {
         let known = self.dispatcher.known();
         let member = self.dispatcher.member(address);
         let opening = member.watch(self.create(), self.options.shares_connection);
-        let opened = member.progress.unless_silent(START_TIMEOUT, opening).await;
+        let dispatcher = Arc::clone(&self.dispatcher);
+        let out_of_touch = dispatcher.out_of_touch(address);
+        tokio::pin!(out_of_touch);
+        let opened = tokio::select! {
+            biased;
+            opened = member.progress.unless_silent(START_TIMEOUT, opening) => opened,
+            () = &mut out_of_touch => None,
+        };
         let (requests, mut answers) = match opened {
             Some(Ok(stream)) => stream,
             Some(Err(status)) => return stream_end(&status),
             None => return StreamEnd::Broken(Trouble::unreached("opening the watch timed out")),
         };
-        let dispatcher = Arc::clone(&self.dispatcher);
-        let out_of_touch = dispatcher.out_of_touch(address);
-        tokio::pin!(out_of_touch);
         let asking = ask_for_progress(self.signals.clone(), &requests);
         tokio::pin!(asking);
         let mut silence_max = START_TIMEOUT;

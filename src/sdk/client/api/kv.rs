@@ -19,13 +19,14 @@ use super::{
     types::{DeleteResult, History, KeyValue, PutResult, RangeResult, TxnResult},
 };
 use crate::{
-    call::{Error, Failure, Plan, Result, Revision, Safety, SessionId},
-    session::{Client, Session, WriteNumber},
-    wire::HasHeader as _,
+    call::{Error, Failure, Result, Revision, Safety, SessionId},
+    session::{Client, Session},
+    wire::{HasHeader as _, UnaryRequest},
 };
 
 impl Client {
-    /// Returns the key-value API.
+    /// Returns the key-value API. Its writes get [numbers](crate::ClientBuilder::numbered_writes),
+    /// so the client repeats one whose answer was lost, and it takes effect once.
     ///
     /// ```no_run
     /// # use ringfence_client::*;
@@ -50,8 +51,7 @@ impl Session {
     }
 }
 
-/// The key-value API. From [`Client::kv`], or, with exactly-once writes, from [`Session::kv`].
-/// Cheap to clone.
+/// The key-value API. From [`Client::kv`] or [`Session::kv`]. Cheap to clone.
 ///
 /// Dropping a call's future only ends the wait for the answer. A write that was already sent may
 /// still be applied.
@@ -95,7 +95,7 @@ impl Kv {
     /// [`Error::Unknown`] if the write may have been applied; [`Error::Unavailable`] if it
     /// certainly wasn't; or a refusal.
     ///
-    /// With [`Session::kv`], the outcome is unknown only if an attempt got no answer and no retry
+    /// A numbered write's outcome is unknown only if an attempt got no answer and no retry
     /// could find out its result. That happens if the deadline passes, the session ends, the caller
     /// loses its permission, or the cluster's state reaches its size limit.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<PutResult> {
@@ -116,13 +116,10 @@ impl Kv {
         let bound = options.session;
         let request = options.into_request(copy(key), copy(value));
         self.require(&request).await?;
-        let number = self.number().await?;
-        let request = v1::PutRequest { request_id: number.as_ref().map(|number| number.id), ..request };
-        let plan = self.plan("put", bound);
+        let answer = self.write("put", bound, |request_id| v1::PutRequest { request_id, ..request.clone() }).await?;
         #[cfg(madsim)]
-        plant!(LastRefusalCounts if !request.sequential => return self.put_badly(plan, request).await);
-        let answer = self.client.call(plan, request).await;
-        Ok(put_result(answer.map_err(write_error)?.body))
+        plant!(LastRefusalCounts if !request.sequential => let answer = answer.map_err(mistakes::as_first_refusal));
+        Ok(put_result(answer.map_err(write_error)?))
     }
 
     /// Deletes one key. It isn't an error if the key doesn't exist.
@@ -140,11 +137,9 @@ impl Kv {
     pub async fn delete_with(&self, options: DeleteOptions) -> Result<DeleteResult> {
         let request = options.into_request();
         self.require(&request).await?;
-        let number = self.number().await?;
-        let request = v1::DeleteRequest { request_id: number.as_ref().map(|number| number.id), ..request };
-        let plan = self.plan("delete", None);
-        let answer = self.client.call(plan, request).await;
-        Ok(delete_result(answer.map_err(write_error)?.body))
+        let answer =
+            self.write("delete", None, |request_id| v1::DeleteRequest { request_id, ..request.clone() }).await?;
+        Ok(delete_result(answer.map_err(write_error)?))
     }
 
     /// Runs a transaction. A transaction without writes is retried like a read.
@@ -156,17 +151,12 @@ impl Kv {
         let reads = txn.only_reads();
         let request = txn.into_request();
         self.require(&request).await?;
-        let number = match reads {
-            true => None,
-            false => self.number().await?,
-        };
-        let request = v1::TxnRequest { request_id: number.as_ref().map(|number| number.id), ..request };
-        let plan = match reads {
-            true => self.client.read("transaction"),
-            false => self.plan("transaction", bound),
-        };
-        let answer = self.client.call(plan, request).await;
-        txn_result(answer.map_err(write_error)?.body)
+        if reads {
+            return txn_result(self.client.call(self.client.read("transaction"), request).await?.body);
+        }
+        let answer =
+            self.write("transaction", bound, |request_id| v1::TxnRequest { request_id, ..request.clone() }).await?;
+        txn_result(answer.map_err(write_error)?)
     }
 
     /// Discards all versions that were superseded at `revision`. The cluster then refuses reads and
@@ -214,24 +204,40 @@ impl Kv {
         self.client.require_level(request.level(), v1::Consistency::Linearizable.into()).await
     }
 
-    /// Takes the session's next sequence number, or returns `None` without a session.
-    async fn number(&self) -> Result<Option<WriteNumber<'_>>> {
-        match &self.session {
-            Some(session) => Ok(Some(session.number_write().await?)),
-            None => Ok(None),
+    /// Makes a write, with a number if it can get one. `request` builds it with that number, and
+    /// `bound` is the session to which it binds a key. The outer error means that nothing was sent.
+    async fn write<Q: UnaryRequest>(
+        &self,
+        what: &'static str,
+        bound: Option<SessionId>,
+        request: impl Fn(Option<v1::RequestId>) -> Q,
+    ) -> Result<Result<Q::Answer, Failure>> {
+        let send = async |plan, id| Ok(self.client.dispatcher().call(plan, |_| request(id)).await?.body);
+        if let Some(session) = &self.session {
+            let number = session.number_write().await?;
+            let plan = self.client.write(what, Safety::Idempotent).about(bound.unwrap_or(session.id()), 0);
+            return Ok(send(plan, Some(number.id)).await);
         }
+        let plan = self.client.write(what, Safety::Once).about(bound.unwrap_or_default(), 0);
+        if let Some(number) = self.client.number_plain_write(&plan).await? {
+            let answer = send(number.plan(plan), Some(number.id)).await;
+            let Err(Failure { error, repeated: false }) = &answer else { return Ok(answer) };
+            match error {
+                // The kept reply takes room too.
+                Error::Refused { reason, .. } if reason == "STATE_FULL" => {}
+                // The second try tells which of the two sessions the cluster has refused.
+                _ if is_about_session(error) && bound.is_some() => {}
+                _ if is_about_session(error) => number.retire_session(),
+                _ => return Ok(answer),
+            }
+        }
+        Ok(send(plan, None).await)
     }
+}
 
-    /// Plans a write. A write within a session is safe to retry; any other write is sent only once.
-    fn plan(&self, what: &'static str, bound: Option<SessionId>) -> Plan {
-        let own = self.session.as_ref().map(Session::id);
-        let safety = match own {
-            Some(_) => Safety::Idempotent,
-            None => Safety::Once,
-        };
-        let subject = bound.or(own).unwrap_or_default();
-        self.client.write(what, safety).about(subject, 0)
-    }
+fn is_about_session(error: &Error) -> bool {
+    matches!(error, Error::SessionLost { .. })
+        || matches!(error, Error::Refused { reason, .. } if reason == "SESSION_FOREIGN")
 }
 
 /// Transient refusals. The cluster normally stores a write's reply under the write's sequence

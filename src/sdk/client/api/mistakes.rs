@@ -1,22 +1,8 @@
 //! The longer planted mistakes of writes. [`ringfence_probes::Bug`] describes each.
 
-use ringfence_proto::v1;
+use crate::call::{Error, Failure};
 
-use crate::{
-    api::{
-        convert::put_result,
-        kv::{Kv, write_error},
-        types::PutResult,
-    },
-    call::{Error, Failure, Plan, Result},
-};
-
-impl Kv {
-    /// For `LastRefusalCounts`.
-    pub(super) async fn put_badly(&self, plan: Plan, request: v1::PutRequest) -> Result<PutResult> {
-        match self.client.call(plan, request).await {
-            Err(Failure { error: error @ Error::Refused { .. }, .. }) => Err(error),
-            answer => Ok(put_result(answer.map_err(write_error)?.body)),
-        }
-    }
+/// For `LastRefusalCounts`.
+pub(super) fn as_first_refusal(failure: Failure) -> Failure {
+    Failure { repeated: failure.repeated && !matches!(failure.error, Error::Refused { .. }), ..failure }
 }

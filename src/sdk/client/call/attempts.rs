@@ -13,6 +13,7 @@ use super::{
     clock::Moment,
     dispatcher::Dispatcher,
     error::Error,
+    health::Stake,
     plan::{Plan, Safety},
     random::jitter,
     verdict::{Distrust, Subject, Trouble, Verdict, classify},
@@ -124,7 +125,7 @@ impl Dispatcher {
                 biased;
                 answer = ask(Attempt { member: member.clone(), number, timeout }) => Some(answer),
                 () = self.overdue(&member, &plan, number, begun) => None,
-                () = self.abandoned_for_successor(&address, plan.safety) => None,
+                () = self.goes_silent(&address, attempts.stake()) => None,
             };
             let verdict = match answer {
                 Some(Ok(body)) => {
@@ -177,7 +178,7 @@ impl Dispatcher {
         let answer = tokio::select! {
             biased;
             answer = asked => answer.ok().flatten(),
-            () = self.deposed(address) => None,
+            () = self.goes_silent(address, Stake::Nothing) => None,
         };
         if let Some(answer) = answer.unwrap_or_else(silent)? {
             self.identify(address, answer.header).await.map_err(Verdict::NotDone)?;
@@ -263,6 +264,14 @@ impl<'a> Attempts<'a> {
         Some(next)
     }
 
+    fn stake(&self) -> Stake {
+        match self.plan.safety {
+            Safety::Once => Stake::Outcome,
+            _ if self.made >= self.dispatcher.retry.attempts_max => Stake::LastAttempt,
+            Safety::Read | Safety::Idempotent => Stake::Nothing,
+        }
+    }
+
     /// Records a failed attempt. Returns an error if the call must not be retried.
     fn record_failure(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
         let verdict = match self.plan.has_password {
@@ -296,7 +305,8 @@ impl<'a> Attempts<'a> {
     fn note_lost_answer(&self) {
         let Plan { what, safety, subject, .. } = self.plan;
         ringfence_probes::unsure::note(subject.session, subject.token);
-        if (what, safety) == ("put", Safety::Idempotent) {
+        // Without a session, the simulation can't tell whose answer was lost.
+        if (what, safety) == ("put", Safety::Idempotent) && subject.session != 0 {
             ringfence_probes::hooks::unanswered(subject.session);
         }
     }

@@ -174,11 +174,14 @@ impl Dispatcher {
             let has_more = next.is_some();
             if let Some(address) = next {
                 tried.push(address.clone());
-                answers.push(async move { self.probe(&address, Consistency::Stale, ANSWER_TIMEOUT).await });
+                answers.push(async move {
+                    let answer = self.probe(&address, Consistency::Stale, ANSWER_TIMEOUT).await;
+                    answer.inspect_err(|_| self.rest(&address)).is_ok_and(|knows_leader| knows_leader == Some(true))
+                });
             }
             tokio::select! {
                 biased;
-                knows_leader = answers.next() => if matches!(knows_leader, None | Some(Some(true))) {
+                knows_leader = answers.next() => if knows_leader != Some(false) {
                     return;
                 },
                 () = sleep(HEDGE_DELAY), if has_more => {}
@@ -187,21 +190,23 @@ impl Dispatcher {
     }
 
     /// Asks a member about its cluster, and notes the result. Returns whether the member knows a
-    /// leader, or `None` if the member fails to answer or belongs to another cluster.
-    pub(super) async fn probe(&self, address: &Address, consistency: Consistency, time: Duration) -> Option<bool> {
+    /// leader, or `None` if the member belongs to another cluster.
+    pub(super) async fn probe(
+        &self,
+        address: &Address,
+        consistency: Consistency,
+        time: Duration,
+    ) -> Result<Option<bool>, Status> {
         let (known, sent) = (self.known(), Instant::now());
-        let Ok(answer) = self.ask_members(address, consistency, time).await else {
-            self.unanswered(address, sent);
-            self.rest(address);
-            return None;
-        };
+        let answer = self.ask_members(address, consistency, time).await;
+        let answer = answer.inspect_err(|_| self.unanswered(address, sent))?;
         let origin = self.note(address, answer.header());
         if (consistency, origin) == (Consistency::Linearizable, Origin::Own)
             && let Some(header) = answer.header().filter(|header| header.revision < known.revision)
         {
             self.went_back(header, known);
         }
-        (!origin.is_foreign()).then(|| self.learn(answer))
+        Ok((!origin.is_foreign()).then(|| self.learn(answer)))
     }
 
     /// Asks a member for its member list and the leader.

@@ -2,7 +2,6 @@
 //! them.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak},
     time::{Duration, Instant as SharedInstant},
 };
@@ -18,6 +17,7 @@ use super::{
     backoff::RetryPolicy,
     binding::{Binding, Known, Origin},
     error::{Error, Result},
+    health::Table,
     login::Login,
     pulse::Pulse,
     random::random_below,
@@ -54,17 +54,11 @@ pub(crate) struct Dispatcher {
 #[derive(Debug, Default)]
 pub(super) struct Local {
     pool: Pool,
-    pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
+    pub(super) health: Table,
     pub(super) refresh: Mutex<Refresh>,
-    /// When slow calls may next ask who leads. Locked while one of them asks.
-    pub(super) next_round: tokio::sync::Mutex<Option<Instant>>,
     /// When the last background check for a rollback began.
     pub(super) rollback_checked: Mutex<Option<Instant>>,
 }
-
-/// The time and result of a member's last health check. Locked during a check, so that concurrent
-/// callers share the result.
-type LastAnswer = Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>;
 
 /// The state of the search for the leader.
 #[derive(Debug, Default)]
@@ -221,6 +215,10 @@ impl Dispatcher {
         self.router.lock().was_own(address)
     }
 
+    pub(crate) fn knows_leader(&self) -> bool {
+        self.router.lock().leader().is_some()
+    }
+
     pub(super) fn knows_no_leader_of(&self, term: u64) -> bool {
         let router = self.router.lock();
         router.outdated(term) || router.leader().is_none()
@@ -332,7 +330,10 @@ impl Dispatcher {
         if is_news {
             self.leader_named.notify_waiters();
         }
-        self.locals.all().iter().for_each(|local| local.pool.keep_only(&addresses));
+        for local in self.locals.all() {
+            local.pool.keep_only(&addresses);
+            local.health.keep_only(&addresses);
+        }
         // Look the names up now, so that a failover doesn't wait for a name server.
         self.awaiting_lookup();
         known

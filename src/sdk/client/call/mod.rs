@@ -2,13 +2,13 @@
 //!
 //! The `router` tracks the members and picks one. [`Dispatcher`] shares that state among all calls.
 //! The module `attempts` retries a call on other members if that is safe. `verdict` classifies each
-//! failed attempt, and `cause` picks the failure that the error reports. `health` monitors the
-//! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
+//! failed attempt, and `cause` picks the failure that the error reports. `health` decides when
+//! a call leaves a silent member. `binding` distinguishes the client's cluster from others,
 //! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
 //! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
 //! `indirect` deals with proxies and balancers. `runtimes` gives each tokio runtime its own
-//! connections, and `pulse` shows whether a runtime still runs. `succession` notices that a silent
-//! leader has a successor. `login` and `logging_in` keep a client with a password logged in.
+//! connections, and `pulse` shows whether a runtime still runs. `login` and `logging_in` keep a
+//! client with a password logged in.
 
 mod attempts;
 mod backoff;
@@ -32,7 +32,6 @@ mod random;
 mod rollback;
 mod router;
 mod runtimes;
-mod succession;
 mod turnstile;
 mod verdict;
 
@@ -53,5 +52,6 @@ pub(crate) use plan::{Plan, Safety};
 pub(crate) use pulse::Pulse;
 pub(crate) use random::random_number;
 pub(crate) use router::Toward;
+pub(crate) use runtimes::PerRuntime;
 pub(crate) use turnstile::Turn;
 pub(crate) use verdict::{Distrust, Subject, Trouble, Verdict, classify};

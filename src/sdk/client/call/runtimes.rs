@@ -24,7 +24,7 @@ fn current_id() -> RuntimeId {
 }
 
 #[derive(Debug)]
-pub(super) struct PerRuntime<T>(Arc<Mutex<Vec<Entry<T>>>>);
+pub(crate) struct PerRuntime<T>(Arc<Mutex<Vec<Entry<T>>>>);
 
 #[derive(Debug)]
 struct Entry<T> {
@@ -36,12 +36,12 @@ struct Entry<T> {
 }
 
 impl<T: Send + Sync + 'static> PerRuntime<T> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::default())
     }
 
     /// Returns the value of the caller's runtime, and makes it at the first use.
-    pub(super) fn current(&self, make: impl FnOnce() -> T) -> Arc<T> {
+    pub(crate) fn current(&self, make: impl FnOnce() -> T) -> Arc<T> {
         let id = current_id();
         let mut entries = self.0.lock();
         if let Some(entry) = entries.iter().find(|entry| entry.id == id) {
@@ -69,7 +69,7 @@ impl<T: Send + Sync + 'static> PerRuntime<T> {
         self.0.lock().iter().find(|entry| entry.id == id).map(|entry| entry.pulse.clone()).unwrap_or_default()
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<T>> {
+    pub(crate) fn all(&self) -> Vec<Arc<T>> {
         self.0.lock().iter().map(|entry| entry.value.clone()).collect()
     }
 }

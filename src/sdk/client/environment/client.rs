@@ -1,14 +1,14 @@
 //! Makes a client from the environment alone.
 
-use super::{password::Login, settings::Settings};
+use super::{numbering::numbered_writes, password::Login, settings::Settings};
 use crate::{
     call::Result,
     session::{Client, ClientBuilder},
 };
 
 impl Client {
-    /// Makes a client that finds the cluster as the command line does: see [`Settings`] and
-    /// [`Login`] for the variables. The client doesn't connect until its first call.
+    /// Makes a client that finds the cluster as the command line does: see [`Settings`], [`Login`]
+    /// and [`numbered_writes`] for the variables. The client doesn't connect until its first call.
     ///
     /// ```no_run
     /// # use ringfence_client::*;
@@ -32,6 +32,6 @@ impl ClientBuilder {
     /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
     pub fn from_environment() -> Result<Self> {
         let (settings, login) = Login::default().or_environment(Settings::default())?;
-        Ok(login.builder(&settings)?)
+        Ok(login.builder(&settings)?.numbered_writes(numbered_writes()?))
     }
 }

@@ -4,8 +4,10 @@
 mod client;
 pub mod endpoints;
 pub mod logins;
+mod numbering;
 mod password;
 mod settings;
 
+pub use numbering::numbered_writes;
 pub use password::Login;
 pub use settings::{Settings, SettingsError};

@@ -41,6 +41,8 @@ const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// If the claim was seen waiting this recently, the client blames a timeout on other lock holders,
 /// without first checking the member's health.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
+/// A call that breaks after this long had been served, and wasn't turned away.
+const SERVED_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent open calls for one wait.
 const OPEN_MAX: usize = 4;
 /// Behind a proxy, a wait repeats its call after two TTLs or this long. Each call then ends within
@@ -80,6 +82,8 @@ enum Turn<A> {
     Failed(Error),
     OutOfTime,
     AskAgain,
+    /// The member has died. Members that failed the wait earlier may have returned since.
+    Leave,
     /// Nothing has failed, but the wait needs a newer call; see the module's comment.
     Repeat,
 }
@@ -89,7 +93,8 @@ impl QueueWait<'_> {
     /// arguments: the milliseconds left (0 means no limit), and the attempt's number.
     pub(crate) async fn granted<Q: UnaryRequest>(&self, request: impl Fn(u64, u64) -> Q) -> Result<Q::Answer> {
         let dispatcher = self.client.dispatcher();
-        let deadline = self.bound.map(|bound| Instant::now() + bound);
+        let begun = Instant::now();
+        let deadline = self.bound.map(|bound| begun + bound);
         let mut backoff = Backoff::new(&dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
         let mut open = OpenCalls::new();
@@ -125,9 +130,13 @@ impl QueueWait<'_> {
                     // other lock holders only if the claim was recently seen waiting, or the member
                     // passes a health check.
                     let is_recent = self.queued && self.bound.is_some_and(|bound| bound < CONTENTION_AGE_MAX);
-                    return Err(self.timed_out(is_recent || dispatcher.in_touch(&address).await, &cause));
+                    return Err(self.timed_out(is_recent || dispatcher.in_touch(&address, begun).await, &cause));
                 }
                 Turn::AskAgain => {}
+                Turn::Leave => {
+                    tried = vec![address];
+                    backoff.reset();
+                }
                 Turn::Repeat => {
                     tried.clear();
                     backoff.reset();
@@ -160,8 +169,8 @@ impl QueueWait<'_> {
         }
     }
 
-    /// Waits for the first of these: a response, the end of the session, a failed health check of
-    /// the member or the loss of its lead, a reason to repeat the call, or the deadline.
+    /// Waits for the first of these: a response, the end of the session, the member's silence, a
+    /// reason to repeat the call, or the deadline.
     async fn turn<A>(
         &self,
         open: &mut OpenCalls<'_, A>,
@@ -172,11 +181,10 @@ impl QueueWait<'_> {
         was_overtaken: &mut bool,
     ) -> Turn<A> {
         let dispatcher = self.client.dispatcher();
+        let begun = Instant::now();
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
         let mut must_repeat = Box::pin(self.must_repeat(address));
-        // A claim that is known to wait is slow at any leader, so its call asks nobody.
-        let mut deposed = Box::pin(OptionFuture::from((!self.queued).then(|| dispatcher.deposed(address))));
         loop {
             let ended = tokio::select! {
                 biased;
@@ -186,10 +194,9 @@ impl QueueWait<'_> {
                 Some(()) = OptionFuture::from(deadline.map(|end| sleep_until(end + GRACE))) => return Turn::OutOfTime,
                 ended = next_ended(open) => ended,
                 () = &mut must_repeat => return Turn::Repeat,
-                Some(()) = &mut deposed => return Turn::AskAgain,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("its health check failed"));
-                    return Turn::AskAgain;
+                    return Turn::Leave;
                 }
             };
             match ended.result {
@@ -209,7 +216,8 @@ impl QueueWait<'_> {
                     tracing::debug!(address = %ended.address, message = %trouble.message, "the wait changes members");
                     dispatcher.failed(&ended.address, &trouble);
                     cause.note(&ended.address, &trouble);
-                    return Turn::AskAgain;
+                    let has_died = trouble.member_failed && !trouble.unreached && begun.elapsed() >= SERVED_MIN;
+                    return if has_died { Turn::Leave } else { Turn::AskAgain };
                 }
             }
         }

@@ -17,9 +17,12 @@ use super::{
     cleanup::{self, Cleanup, CleanupGuard},
     commands::{self, CommandSender, RenewerCommand},
     renewer::Renewer,
+    windows::Writers,
 };
 use crate::{
-    call::{Answer, Dispatcher, Error, Failure, Freshness, Plan, Pulse, Result, RetryPolicy, Revision, Safety},
+    call::{
+        Answer, Dispatcher, Error, Failure, Freshness, PerRuntime, Plan, Pulse, Result, RetryPolicy, Revision, Safety,
+    },
     wire::{Credentials, Dialer, TlsOptions, Traces, UnaryRequest},
 };
 
@@ -41,6 +44,7 @@ pub struct ClientBuilder {
     traces: Traces,
     renewals: Renewals,
     max_blocking: Option<Duration>,
+    numbers_writes: bool,
 }
 
 /// Where a client renews and closes its sessions.
@@ -120,6 +124,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Whether the writes of [`Client::kv`] get numbers, so that the client can repeat them after a
+    /// lost answer. That is the default, and costs a session. Without numbers, a write whose member
+    /// dies ends with [`Error::Unknown`].
+    pub fn numbered_writes(mut self, numbered: bool) -> Self {
+        self.numbers_writes = numbered;
+        self
+    }
+
     /// Starts no thread, and renews leases on the tokio runtime that calls `build`. A blocking call
     /// on that runtime can then cost a lease, and the client opens no session after its shutdown.
     pub fn without_lease_thread(mut self) -> Self {
@@ -148,8 +160,9 @@ impl ClientBuilder {
         }
         let home = dispatcher.pulse();
         let process = matches!(self.renewals, Renewals::OnThread).then(std::process::id);
+        let (writers, level) = (self.numbers_writes.then(PerRuntime::new), AtomicU32::new(0));
         Ok(Client {
-            shared: Arc::new(Shared { dispatcher, cleanups, commands, home, process, level: AtomicU32::new(0) }),
+            shared: Arc::new(Shared { dispatcher, cleanups, commands, writers, home, process, level }),
             deadline: self.deadline,
             freshness: Freshness::Linearizable,
         })
@@ -171,6 +184,8 @@ struct Shared {
     dispatcher: Arc<Dispatcher>,
     cleanups: mpsc::UnboundedSender<Cleanup>,
     commands: CommandSender,
+    /// `None` if plain writes get no numbers.
+    writers: Option<PerRuntime<Writers>>,
     /// The pulse of the runtime in which the client was built.
     home: Weak<Pulse>,
     /// The process whose thread renews the leases, if a thread does.
@@ -225,6 +240,7 @@ impl Client {
             traces: Traces::default(),
             renewals: Renewals::OnThread,
             max_blocking: None,
+            numbers_writes: true,
         }
     }
 
@@ -305,10 +321,17 @@ impl Client {
     }
 
     /// Waits until the client has sent the releases of all sessions, locks and waits that were
-    /// dropped so far. Call this before the program exits; otherwise those sessions and claims may
-    /// remain until their TTL expires. During an outage, the call takes up to a minute. Cancel
-    /// safe.
+    /// dropped so far, and closes the sessions that number its writes. Call this before the program
+    /// exits; otherwise those sessions and claims may remain until their TTL expires. During an
+    /// outage, the call takes up to a minute. Cancel safe.
     pub async fn flush(&self) {
+        if !self.is_forked() {
+            tokio::join!(self.close_write_sessions(), self.flush_cleanups());
+        }
+    }
+
+    /// Waits until all cleanups so far have had their first attempt. Cancel safe.
+    pub(crate) async fn flush_cleanups(&self) {
         if self.is_forked() {
             return;
         }
@@ -320,6 +343,15 @@ impl Client {
     /// Returns a guard that queues `cleanup` when the guard is dropped.
     pub(crate) fn clean_up_later(&self, cleanup: Cleanup) -> CleanupGuard {
         CleanupGuard::new(self.shared.cleanups.clone(), cleanup)
+    }
+
+    /// The sessions for the plain writes of the caller's runtime, unless those get no numbers.
+    pub(super) fn writers(&self) -> Option<Arc<Writers>> {
+        Some(self.shared.writers.as_ref()?.current(Writers::default))
+    }
+
+    pub(super) fn all_writers(&self) -> Vec<Arc<Writers>> {
+        self.shared.writers.as_ref().map(|writers| writers.all()).unwrap_or_default()
     }
 
     pub(super) fn send_to_renewer(&self, command: RenewerCommand) {
@@ -360,9 +392,9 @@ mod tests {
         let client = Client::builder([hung.local_addr().unwrap().to_string()]).build().unwrap();
         let dispatcher = client.dispatcher();
         let address = dispatcher.pick(Toward::Leader, &[]).unwrap();
-        let mut neglected = Box::pin(dispatcher.in_touch(&address));
+        let mut neglected = Box::pin(dispatcher.in_touch(&address, Instant::now()));
         assert!(futures::poll!(&mut neglected).is_pending());
-        assert_eq!(timeout(Duration::from_secs(600), dispatcher.in_touch(&address)).await, Ok(false));
+        assert_eq!(timeout(Duration::from_secs(600), dispatcher.in_touch(&address, Instant::now())).await, Ok(false));
     }
 
     /// A real fork needs unsafe code, so this test changes the client's record of its process.

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,7 +23,7 @@ use super::{
     loss::Loss,
 };
 use crate::{
-    call::{Error, Failure, Moment, Result, Safety, SessionId},
+    call::{Error, Failure, Moment, Pulse, Result, Safety, SessionId},
     wire::millis,
 };
 
@@ -131,24 +131,27 @@ impl Client {
     /// Starts renewing a session that was just opened. `sent` is when the request to open it was
     /// sent.
     pub(super) fn adopt(&self, id: SessionId, ttl_ms: u64, sent: Moment) -> Session {
-        let ttl = Duration::from_millis(ttl_ms);
-        let lease = Arc::new(Lease::new(id, ttl, sent));
-        lease.set_pulses(self.pulses());
-        #[cfg(madsim)]
-        crate::call::report_renewal(id, ttl, sent, lease.remaining());
-        let session = Session {
+        Session {
             inner: Arc::new(Inner {
                 client: self.clone(),
-                lease: lease.clone(),
+                lease: self.begin_lease(id, ttl_ms, sent, self.pulses()),
                 last_write: AtomicU64::new(0),
                 writes: Semaphore::new(WRITES_IN_FLIGHT_MAX),
                 closed: AtomicBool::new(false),
                 releases_queued: Arc::default(),
                 releases_flushed: AtomicU64::new(0),
             }),
-        };
-        self.send_to_renewer(RenewerCommand::Begin(lease));
-        session
+        }
+    }
+
+    /// Has the renewer keep the session alive, for as long as one of the `pulses` answers.
+    pub(super) fn begin_lease(&self, id: SessionId, ttl_ms: u64, sent: Moment, pulses: Vec<Weak<Pulse>>) -> Arc<Lease> {
+        let lease = Arc::new(Lease::new(id, Duration::from_millis(ttl_ms), sent));
+        lease.set_pulses(pulses);
+        #[cfg(madsim)]
+        crate::call::report_renewal(id, lease.ttl, sent, lease.remaining());
+        self.send_to_renewer(RenewerCommand::Begin(lease.clone()));
+        lease
     }
 }
 
@@ -310,7 +313,7 @@ impl Session {
         let Inner { client, releases_queued, releases_flushed, .. } = &*self.inner;
         let queued = releases_queued.load(Ordering::Acquire);
         let left = deadline.saturating_duration_since(Instant::now());
-        if releases_flushed.load(Ordering::Relaxed) < queued && timeout(left, client.flush()).await.is_ok() {
+        if releases_flushed.load(Ordering::Relaxed) < queued && timeout(left, client.flush_cleanups()).await.is_ok() {
             releases_flushed.fetch_max(queued, Ordering::Relaxed);
         }
     }
@@ -355,7 +358,7 @@ impl Drop for Inner {
 
 /// Describes this program by its name, its process id and its host.
 #[cfg(not(madsim))]
-fn default_owner() -> String {
+pub(super) fn default_owner() -> String {
     let program = std::env::args_os().next().unwrap_or_default();
     let program = std::path::Path::new(&program);
     let name = program.file_name().unwrap_or_default().to_string_lossy();
@@ -370,6 +373,6 @@ fn default_owner() -> String {
 
 /// Returns a fixed owner, because in simulation nothing may depend on the process.
 #[cfg(madsim)]
-fn default_owner() -> String {
+pub(super) fn default_owner() -> String {
     "simulated".to_owned()
 }

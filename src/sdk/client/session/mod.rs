@@ -3,7 +3,7 @@
 //! A [`Client`] has two background tasks. The [`Renewer`](renewer) keeps all sessions alive on one
 //! stream, and a [`Lease`](lease) tracks how long each session is certainly alive. The other task
 //! closes dropped sessions and releases dropped claims ([`Cleanup`]). Both run on the `thread`,
-//! apart from the application's runtime.
+//! apart from the application's runtime. `writers` numbers plain writes.
 
 mod cleanup;
 mod client;
@@ -17,10 +17,11 @@ mod renewer;
 mod schedule;
 #[cfg(not(madsim))]
 mod thread;
+mod windows;
+mod writers;
 
 pub(crate) use cleanup::{Cleanup, CleanupGuard};
 pub use client::{Client, ClientBuilder, LOCAL_ENDPOINTS};
-pub(crate) use handle::WriteNumber;
 pub use handle::{Session, SessionOptions};
 pub(crate) use limit::HoldLimits;
 pub use loss::Loss;

@@ -66,8 +66,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 pub(crate) struct Member {
     /// Held during a liveness check, so that concurrent callers share its result.
     pub(crate) liveness_check: tokio::sync::Mutex<()>,
-    /// When the member last showed a majority to a slow call. Locked during that check.
-    pub(crate) confirmed: tokio::sync::Mutex<Option<Instant>>,
     pub(crate) progress: Progress,
     lookup: Lookup,
     /// The bytes of the unanswered uploads.
@@ -103,7 +101,6 @@ impl Member {
         Self {
             liveness_check: tokio::sync::Mutex::default(),
             links: Links::new(&dialer, &address, &progress),
-            confirmed: tokio::sync::Mutex::default(),
             progress,
             lookup: Lookup::begin(&address),
             uploads: AtomicUsize::new(0),

@@ -41,7 +41,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn is_within(&self, time: Duration) -> bool {
+    pub(crate) fn is_within(&self, time: Duration) -> bool {
         self.0.lock().is_some_and(|last| last + time > Instant::now())
     }
 

@@ -216,7 +216,7 @@ impl Candidate {
             Err(error) => self.reporter.fail(&error.with_causes()),
         }
         let deadline = request.client.out_of_time().saturating_duration_since(Instant::now());
-        let _ = timeout(deadline, request.client.flush()).await;
+        let _ = timeout(deadline, request.client.flush_cleanups()).await;
         ended
     }
 

@@ -209,15 +209,20 @@ impl ObserverTask {
         let call = self.dispatcher.member(address).long();
         let request = v1::ElectionObserveRequest { name: self.name.clone() };
         let mut client = ElectionClient::new(call.channel.clone());
-        let mut answers = match timeout(START_TIMEOUT, client.observe(request)).await {
-            Ok(Ok(answers)) => answers.into_inner(),
-            Ok(Err(status)) => return classify(&status, Subject::default()).not_done(),
-            Err(_) => return Verdict::NotDone(Trouble::member("opening the observer's stream timed out")),
-        };
-        drop(turn);
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
+        let opened = tokio::select! {
+            biased;
+            opened = timeout(START_TIMEOUT, client.observe(request)) => opened.ok(),
+            () = &mut out_of_touch => None,
+        };
+        let mut answers = match opened {
+            Some(Ok(answers)) => answers.into_inner(),
+            Some(Err(status)) => return classify(&status, Subject::default()).not_done(),
+            None => return Verdict::NotDone(Trouble::member("opening the observer's stream timed out")),
+        };
+        drop(turn);
         let mut reads =
             Box::pin(futures::stream::repeat(self.name.clone()).then(|name| read(&dispatcher, address, name)));
         let mut began = false;

@@ -147,12 +147,12 @@ async fn a_new_client_leaves_a_leftover_member_for_the_cluster_that_has_a_leader
         old.identify(1, 1);
         let new = other_cluster(name);
         let mut nodes = [Node::start(3, &old), Node::start(1, &new)];
-        nodes[0].faults("put", std::iter::repeat_n(no_leader(), 1000));
+        nodes[0].faults("open", std::iter::repeat_n(no_leader(), 1000));
         nodes[1].kill();
         let endpoints = nodes.each_ref().map(|node| node.address.to_string());
         let client = Client::builder(endpoints).retry(RetryPolicy { attempts_max: 9, ..Default::default() });
         let client = client.build().unwrap();
-        assert!(client.kv().put("k", "v").await.is_err() && nodes[0].calls("put") > 0);
+        assert!(client.kv().put("k", "v").await.is_err() && nodes[0].calls("open") > 0);
         nodes[1].restart();
         client.kv().put("k", "v").await.unwrap();
         assert!(new.get(b"k").is_some());

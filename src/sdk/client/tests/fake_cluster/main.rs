@@ -12,6 +12,7 @@ mod levels;
 mod limits;
 mod links;
 mod logins;
+mod numbers;
 mod patience;
 mod persistence;
 mod proclaiming;

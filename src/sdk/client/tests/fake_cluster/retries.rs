@@ -36,8 +36,9 @@ async fn writes_go_to_the_leader_and_follow_it() {
 }
 
 #[tokio::test]
-async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
-    let (fake, nodes, client) = connected().await;
+async fn a_put_without_a_number_whose_outcome_is_unknown_is_not_repeated() {
+    let (fake, nodes) = cluster();
+    let client = builder(&nodes).numbered_writes(false).build().unwrap();
     // Older members use another status code.
     let unknown = [Code::Unknown, Code::Unavailable].map(|code| status(code, "OUTCOME_UNKNOWN"));
     for status in unknown.into_iter().chain([broken(), Status::deadline_exceeded("Timeout expired")]) {

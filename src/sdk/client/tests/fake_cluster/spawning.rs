@@ -45,7 +45,7 @@ fn spawned_calls() -> Vec<&'static str> {
         Candidate => while_leading(|term| async move { ship(&term, text).await }),
             run(|term| async move { term.proclaim(text).await.map_err(anyhow::Error::from) }),
             run_with(|term| async move { ship(&term, text).await }, |error| error.to_string() == text);
-        Client => flush(), open_session(any()), watch(any()), watch_when_available(any()),
+        Client => flush(), close_write_sessions(), open_session(any()), watch(any()), watch_when_available(any()),
             set_node_acl(text, any(), true);
         Cluster => backup(), stale_backup(), status(true), status_as_sent(), file_checks(), members(),
             add_learner(1, text, text), promote(1, true), remove(1, true), transfer_leader(None);

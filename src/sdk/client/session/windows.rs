@@ -1,0 +1,149 @@
+//! The sessions that number plain writes, and the numbers that are open in each.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures::future::Shared;
+use parking_lot::Mutex;
+use ringfence_proto::v1;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    time::Instant,
+};
+
+use super::{cleanup::CleanupGuard, lease::Lease, loss::Loss};
+use crate::call::{Plan, Result, Safety, Toward};
+
+/// The cluster remembers this many numbers of a session.
+const WINDOW: u64 = 64;
+/// Further writes wait in the client, as they would for their link.
+const OPEN_MAX: usize = 2048;
+
+/// The sessions for one runtime's writes.
+#[derive(Debug)]
+pub(super) struct Writers {
+    pub(super) open_writes: Arc<Semaphore>,
+    pub(super) sessions: Mutex<Sessions>,
+}
+
+impl Default for Writers {
+    fn default() -> Self {
+        Self { open_writes: Arc::new(Semaphore::new(OPEN_MAX)), sessions: Mutex::default() }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    pub(super) windows: Vec<Arc<Window>>,
+    pub(super) opening: Option<Opening>,
+    /// When the cluster last refused a session.
+    pub(super) refused: Option<Instant>,
+}
+
+/// Reports an outage. A refusal isn't an error.
+pub(super) type Opening = Shared<oneshot::Receiver<Result<()>>>;
+
+impl Sessions {
+    /// Takes a number of the first session that has one.
+    pub(super) fn take(&mut self) -> Option<(Arc<Window>, u64)> {
+        self.windows.retain(|window| !window.lease.remaining().is_zero());
+        self.windows.iter().find_map(|window| window.numbers.lock().take().map(|number| (window.clone(), number)))
+    }
+}
+
+/// One session. Dropping it closes the session.
+#[derive(Debug)]
+pub(super) struct Window {
+    pub(super) lease: Arc<Lease>,
+    pub(super) close: CleanupGuard,
+    /// Where the session was opened. A one-shot program makes its write and its close there too,
+    /// and so saves the connections to the leader.
+    opened_toward: Toward,
+    numbers: Mutex<Numbers>,
+}
+
+impl Window {
+    pub(super) fn new(lease: Arc<Lease>, close: CleanupGuard, opened_toward: Toward) -> Self {
+        Self { lease, close, opened_toward, numbers: Mutex::default() }
+    }
+
+    pub(super) fn last_number(&self) -> u64 {
+        self.numbers.lock().last
+    }
+
+    /// Where the session's next call goes.
+    pub(super) fn toward(&self) -> Toward {
+        if self.last_number() <= 1 { self.opened_toward } else { Toward::Leader }
+    }
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        self.lease.end(Loss::Closed);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Numbers {
+    last: u64,
+    open: BTreeSet<u64>,
+}
+
+impl Numbers {
+    /// Takes the next number, unless the cluster would then forget an open one.
+    fn take(&mut self) -> Option<u64> {
+        let next = self.last + 1;
+        if self.open.first().is_some_and(|oldest| next - oldest >= WINDOW) {
+            return None;
+        }
+        self.last = next;
+        self.open.insert(next);
+        Some(next)
+    }
+}
+
+/// The number of a write in flight.
+pub(crate) struct PlainNumber {
+    pub(crate) id: v1::RequestId,
+    window: Arc<Window>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl PlainNumber {
+    pub(super) fn new(window: Arc<Window>, sequence: u64, permit: OwnedSemaphorePermit) -> Self {
+        Self { id: v1::RequestId { session_id: window.lease.id, sequence }, window, _permit: permit }
+    }
+
+    /// Turns the plan of a write that is sent once into that of one with this number.
+    pub(crate) fn plan(&self, plan: Plan) -> Plan {
+        Plan { safety: Safety::Idempotent, toward: self.window.toward(), ..plan }
+    }
+
+    /// Makes later writes use another session.
+    pub(crate) fn retire_session(&self) {
+        self.window.lease.end(Loss::Closed);
+    }
+}
+
+impl Drop for PlainNumber {
+    fn drop(&mut self) {
+        self.window.numbers.lock().open.remove(&self.id.sequence);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_slow_write_holds_the_window_back() {
+        let mut numbers = Numbers::default();
+        let slow = numbers.take().unwrap();
+        for expected in 2..=WINDOW {
+            assert_eq!(numbers.take(), Some(expected));
+            numbers.open.remove(&expected);
+        }
+        assert_eq!(numbers.take(), None);
+        numbers.open.remove(&slow);
+        assert_eq!(numbers.take(), Some(WINDOW + 1));
+    }
+}

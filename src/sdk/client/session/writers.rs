@@ -1,0 +1,148 @@
+//! Numbers the writes of [`Client::kv`], so that the client can repeat one whose answer was lost.
+//!
+//! The numbers belong to a session that the client opens at its first write. The cluster remembers
+//! only a session's last 64 numbers, so the client opens another when its open writes would lie
+//! further apart. If the cluster refuses the session, writes go without a number for a while.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures::{FutureExt as _, future::join_all};
+use ringfence_proto::v1;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    cleanup::Cleanup,
+    client::Client,
+    handle::{SessionOptions, default_owner, not_opened},
+    loss::Loss,
+    windows::{Opening, PlainNumber, Window, Writers},
+};
+use crate::call::{Error, Plan, Result, Safety, Toward};
+
+/// Long, because the session guards nothing, and each renewal costs the cluster a write.
+const TTL: Duration = Duration::from_secs(30);
+/// The client closes a session that has numbered no write for this long, or twice as long.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+/// After a refusal, the client asks for no session for this long.
+const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// A program that ends waits this long for the close. The session otherwise expires.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Numbers the write that has this plan. Returns `None` if it must go without a number.
+    ///
+    /// # Errors
+    /// An outage has lasted until the plan's deadline. The write hasn't been sent.
+    pub(crate) async fn number_plain_write(&self, plan: &Plan) -> Result<Option<PlainNumber>> {
+        // After a fork, both processes would use the same numbers.
+        let Some(writers) = self.writers().filter(|_| self.require_renewer().is_ok()) else { return Ok(None) };
+        let too_late = |why| Error::Unavailable { message: format!("{}: {why} before the deadline", plan.what) };
+        let left = || plan.deadline.saturating_duration_since(Instant::now());
+        let permit = match writers.open_writes.clone().try_acquire_owned() {
+            Ok(permit) => permit,
+            Err(_) => match timeout(left(), writers.open_writes.clone().acquire_owned()).await {
+                Ok(Ok(permit)) => permit,
+                _ => return Err(too_late("the client's earlier writes didn't end")),
+            },
+        };
+        loop {
+            let (opening, is_own) = {
+                let mut sessions = writers.sessions.lock();
+                if let Some((window, sequence)) = sessions.take() {
+                    return Ok(Some(PlainNumber::new(window, sequence, permit)));
+                }
+                if sessions.refused.is_some_and(|refused| refused.elapsed() < REFUSED_PAUSE) {
+                    return Ok(None);
+                }
+                match sessions.opening.clone().filter(|opening| opening.peek().is_none()) {
+                    Some(opening) => (opening, false),
+                    None => (sessions.opening.insert(self.begin_opening(&writers, *plan)).clone(), true),
+                }
+            };
+            if is_own {
+                let Ok(opened) = opening.await else { return Ok(None) };
+                opened?;
+            } else if timeout(left(), opening).await.is_err() {
+                return Err(too_late("no member with a majority answered"));
+            }
+        }
+    }
+
+    /// The opening has its own task, because other writes wait for it.
+    fn begin_opening(&self, writers: &Arc<Writers>, plan: Plan) -> Opening {
+        let (report, opening) = oneshot::channel();
+        let (client, writers) = (self.clone(), Arc::downgrade(writers));
+        tokio::spawn(async move {
+            let opened = client.open_window(plan).await;
+            let Some(owner) = writers.upgrade() else { return };
+            let mut sessions = owner.sessions.lock();
+            sessions.opening = None;
+            let _ = report.send(match opened {
+                Ok(window) => {
+                    tokio::spawn(close_when_idle(writers, Arc::downgrade(&window)));
+                    sessions.windows.push(window);
+                    Ok(())
+                }
+                Err(error @ (Error::Unavailable { .. } | Error::Timeout { .. } | Error::Untrusted { .. })) => {
+                    Err(error)
+                }
+                Err(refusal) => {
+                    tracing::debug!(%refusal, "writes go without a number for a while");
+                    sessions.refused = Some(Instant::now());
+                    Ok(())
+                }
+            });
+        });
+        opening.shared()
+    }
+
+    async fn open_window(&self, plan: Plan) -> Result<Arc<Window>> {
+        let opened_toward = if self.dispatcher().knows_leader() { Toward::Leader } else { Toward::Home };
+        if opened_toward == Toward::Home {
+            // The question opens the link, which the write will need.
+            self.dispatcher().refresh_soon();
+        }
+        let options = SessionOptions::new().ttl(TTL).owner(format!("the writes of {}", default_owner()));
+        let plan = Plan { safety: Safety::Idempotent, toward: opened_toward, ..plan }.about(0, 0);
+        let answer = self.call(plan, options.request()).await.map_err(not_opened)?;
+        // The session holds nothing, so it needn't end when the program blocks.
+        let lease = self.begin_lease(answer.body.session_id, answer.body.ttl_ms, answer.sent, Vec::new());
+        let close = self.clean_up_later(Cleanup::Close { session: lease.id, ttl: lease.ttl, cause: None });
+        Ok(Arc::new(Window::new(lease, close, opened_toward)))
+    }
+
+    /// The part of [`Client::flush`] that closes the sessions for plain writes. Only for the
+    /// `ringfence` command.
+    #[doc(hidden)]
+    pub async fn close_write_sessions(&self) {
+        let windows =
+            self.all_writers().into_iter().flat_map(|writers| std::mem::take(&mut writers.sessions.lock().windows));
+        // A session with an open write closes itself after that write.
+        let close = |mut window: Window| async move {
+            window.close.disarm();
+            window.lease.end(Loss::Closed);
+            let plan = Plan::write("close session", Safety::Idempotent, Instant::now() + CLOSE_TIME);
+            let request = v1::SessionCloseRequest { session_id: window.lease.id };
+            let _ = self.call(Plan { toward: window.toward(), ..plan }, request).await;
+        };
+        join_all(windows.filter_map(Arc::into_inner).map(close).collect::<Vec<_>>()).await;
+    }
+}
+
+async fn close_when_idle(writers: Weak<Writers>, window: Weak<Window>) {
+    let mut last = 0;
+    loop {
+        sleep(IDLE_TIME).await;
+        let (Some(writers), Some(window)) = (writers.upgrade(), window.upgrade()) else { return };
+        let now = window.last_number();
+        if std::mem::replace(&mut last, now) == now {
+            return writers.sessions.lock().windows.retain(|other| !Arc::ptr_eq(other, &window));
+        }
+    }
+}
