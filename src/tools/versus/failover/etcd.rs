@@ -77,9 +77,20 @@ async fn take(mut client: Client, number: usize, board: Board) {
             }
             // Revoke the lease to drop its claim, which would block the next attempt.
             None => {
-                let _ = done(client.lease_revoke(id)).await;
+                revoke(&mut client, id).await;
                 lease = None;
             }
+        }
+    }
+}
+
+/// Repeats the call until a member has answered it.
+async fn revoke(client: &mut Client, lease: i64) {
+    loop {
+        match timeout(CALL_TIMEOUT, client.lease_revoke(lease)).await {
+            Ok(Ok(_)) => return,
+            Ok(Err(error)) if error.to_string().contains("lease not found") => return,
+            _ => tokio::time::sleep(PAUSE).await,
         }
     }
 }
