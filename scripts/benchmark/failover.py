@@ -113,12 +113,22 @@ def one(system: SystemInSetting, clients: Clients, look_s: float, freezes: bool)
     return {"leader": f"n{led}", **took}, leader(system)
 
 
+def takeover(system: SystemInSetting, clients: Clients) -> tuple[dict[str, object], int]:
+    """Kills the leader as a lock's holder dies, and returns the waiter's delay and the next leader."""
+    led = leader(system)
+    clients.say("hold")
+    clients.process.stdout.readline()
+    with lost(system, led, freezes=False):
+        until("the waiter has the lock", lambda: "takeover_ms" in clients.told())
+    return {"leader": f"n{led}", "takeover_ms": clients.told()["takeover_ms"]}, leader(system)
+
+
 def measure(system, given):
     name = system.name
     system.tight = given.tight
     if given.partition:
         system.setting = OwnNetwork(NODES)
-    settings = ", ".join(flag for flag in ("partition", "frozen", "tight") if getattr(given, flag)) or "default"
+    settings = ", ".join(flag for flag in ("partition", "frozen", "holder", "tight") if getattr(given, flag)) or "default"
     if name == "ringfence":
         settings += f", {SAME_CLIENT}"
     took, moved = [], 0
@@ -132,7 +142,8 @@ def measure(system, given):
             for number in range(1, given.times + 1):
                 time.sleep(CALM_S)
                 moved += leads not in (None, leader(system))
-                longest, leads = one(system, clients, BRIEF_LOOK_S if given.brief else LOOK_S, given.frozen)
+                look_s = BRIEF_LOOK_S if given.brief else LOOK_S
+                longest, leads = takeover(system, clients) if given.holder else one(system, clients, look_s, given.frozen)
                 took.append(longest)
                 told = {"system": name, "settings": settings, "time": number, **took[-1]}
                 print(json.dumps(told) if given.json else line(number, took[-1]), flush=True)
@@ -140,7 +151,10 @@ def measure(system, given):
             clients.end()
     finally:
         system.stop()
-    if not given.json:
+    if given.holder and not given.json:
+        late = spread([one["takeover_ms"] for one in took])
+        print(f"{TITLES[name]}, {settings}: from the TTL's end to the waiter's grant, ms: {late}", flush=True)
+    elif not given.json:
         for key, what in KINDS:
             if key in took[0]:
                 print(f"{TITLES[name]}, {settings}: longest without a {what}, ms: {spread([one[key] for one in took])}", flush=True)
@@ -149,6 +163,8 @@ def measure(system, given):
 
 
 def line(number, one):
+    if "takeover_ms" in one:
+        return f"{number:>3}: node {one['leader']} led; the waiter got the lock {one['takeover_ms']:7.1f} ms after the TTL"
     longest = ", ".join(f"without a {what} {one[key]:7.1f} ms" for key, what in KINDS if key in one)
     return f"{number:>3}: node {one['leader']} led; longest {longest}; {one['failed_calls']} calls failed"
 
@@ -168,6 +184,7 @@ def main():
     way = parser.add_mutually_exclusive_group()
     way.add_argument("--partition", action="store_true")
     way.add_argument("--freeze", action="store_true", dest="frozen")
+    way.add_argument("--holder", action="store_true")
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--brief", action="store_true")
     given = parser.parse_args()

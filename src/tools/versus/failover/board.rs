@@ -12,6 +12,8 @@ pub enum Kind {
     Write,
     Grant,
     Event,
+    /// A waiter got the lock of a dead holder.
+    Takeover,
     /// A call that the system's own client has given up.
     Failure,
     /// A write of the plain writer at the endpoint with this index.
@@ -51,6 +53,12 @@ impl Board {
             "grant_ms": since.longest_gap_ms(Kind::Grant),
             "event_ms": since.longest_gap_ms(Kind::Event),
         })
+    }
+
+    /// The time from the end of a lease that began at the last `clear` until the takeover, if any.
+    pub fn takeover_ms(&self, ttl: Duration) -> Option<f64> {
+        let since = self.since();
+        since.moments(Kind::Takeover).next().map(|at| ms(at.saturating_duration_since(since.cleared + ttl)))
     }
 
     pub fn failures(&self) -> usize {

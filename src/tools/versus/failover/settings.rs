@@ -8,6 +8,8 @@ pub const CLIENTS: usize = 8;
 pub const PAUSE: Duration = Duration::from_millis(5);
 /// The TTL of sessions and leases, which is longer than any failover.
 pub const TTL: Duration = Duration::from_secs(30);
+/// The TTL of a holder that dies. etcd grants no shorter lease by default.
+pub const HOLDER_TTL: Duration = Duration::from_secs(2);
 /// The timeout after which a call is retried. A call to a lost leader can wait for seconds,
 /// so with a timeout above etcd's shortest election, the benchmark would measure this timeout.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(50);

@@ -25,6 +25,9 @@ pub struct Arguments {
     partition: bool,
     #[arg(long, group = "way")]
     freeze: bool,
+    /// A lock's holder dies together with the killed leader.
+    #[arg(long, group = "way")]
+    pub holder: bool,
     #[arg(default_value_t = TIMES, value_parser = RangedU64ValueParser::<usize>::new().range(1..=TIMES_MAX))]
     pub times: usize,
     #[arg(long)]
@@ -59,6 +62,8 @@ impl Arguments {
     /// The name of this scenario in the JSON output.
     pub fn settings(&self) -> &'static str {
         match (self.how(), self.tight) {
+            (How::Killed, false) if self.holder => "holder",
+            (How::Killed, true) if self.holder => "holder, tight",
             (How::Killed, false) => "default",
             (How::Killed, true) => "tight",
             (How::Stopped, false) => "asked to stop",

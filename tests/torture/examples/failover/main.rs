@@ -8,6 +8,7 @@
 mod arguments;
 mod clients;
 mod disk;
+mod holder;
 mod loss;
 mod undisturbed;
 
@@ -35,6 +36,7 @@ use crate::{
     arguments::{Arguments, How},
     clients::{Clients, Kind, Pause, Successes},
     disk::Disk,
+    holder::Contest,
     loss::Loss,
 };
 
@@ -87,6 +89,10 @@ async fn run(arguments: Arguments) -> Result<()> {
     }
     if let Some(minutes) = arguments.undisturbed {
         return undisturbed::watch(&cluster.start().await?, minutes, &arguments).await;
+    }
+    if arguments.holder {
+        let cluster = cluster.start().await?;
+        return measure_takeovers(&arguments, Loss { how: How::Killed, cluster, firewall: None }).await;
     }
     if arguments.how() != How::CutOff {
         let cluster = cluster.start().await?;
@@ -146,6 +152,34 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     }
     loss.cluster.stop().await?;
     Ok(())
+}
+
+/// Measures how long after the TTL a waiter gets a lock whose holder died together with the leader.
+async fn measure_takeovers(arguments: &Arguments, loss: Loss) -> Result<()> {
+    let mut all = Vec::new();
+    for number in 1..=arguments.times {
+        tokio::time::sleep(SETTLE_FOR).await;
+        let leader = loss.cluster.leader().await?;
+        let waiter = Contest::begin(loss.cluster.endpoints()).await?.end_holder().await?;
+        let died = Instant::now();
+        loss.strike(leader).await?;
+        let granted = tokio::time::timeout(OVERTIME_MAX, waiter).await.context("the waiter got no lock")???;
+        let late = granted.saturating_duration_since(died + holder::TTL);
+        all.push(late);
+        let (settings, late) = (arguments.settings(), ms(late));
+        if arguments.json {
+            println!(
+                "{{\"system\":\"ringfence\",\"settings\":\"{settings}\",\"time\":{number},\"leader\":{leader},\"takeover_ms\":{late:.1}}}"
+            );
+        } else {
+            println!("{number:>3}: node {leader} led; the waiter got the lock {late:>7.1} ms after the TTL");
+        }
+        loss.mend(leader).await?;
+    }
+    if !arguments.json {
+        println!("from the TTL's end to the waiter's grant, ms: {}", spread(all));
+    }
+    Ok(loss.cluster.stop().await?)
 }
 
 /// Waits for the end of a pause that is under way, which would otherwise seem shorter than it is.
