@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	pb "ringfence/ringfencepb"
 )
 
-// The session of unfenced writes holds nothing, so a long TTL blocks nobody.
-const writerTTL = time.Minute
-
-// KV reads and writes keys. Reads are linearizable. Writes are retried, and take effect once.
+// KV reads and writes keys. Reads are linearizable. Writes are retried, and take effect once;
+// [WithoutNumberedWrites] describes the exception.
 type KV struct {
 	client *Client
 	fence  *Lock
@@ -167,58 +164,5 @@ func (kv KV) send(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, error
 		}
 		return reply, err
 	}
-	for {
-		writer, err := kv.client.writerSession(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if reply, err := writer.write(ctx, &pb.TxnRequest{Then: then}); !isSessionGone(err) {
-			return reply, err
-		}
-	}
-}
-
-// write sends a transaction under one request id until the cluster answers.
-func (s *session) write(ctx context.Context, request *pb.TxnRequest) (*pb.TxnResponse, error) {
-	id, finish, err := s.nextSequence(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer finish()
-	request.RequestId = id
-	var reply pb.TxnResponse
-	mayBeDone := false
-	err = s.client.retryBriefly(ctx, func(ctx context.Context, via *route) error {
-		err := via.invoke(ctx, pb.Kv_Txn_FullMethodName, request, &reply)
-		mayBeDone = mayBeDone || refusal(err).isAmbiguous()
-		return err
-	})
-	if err == nil {
-		return &reply, nil
-	}
-	if isSessionGone(err) {
-		s.end(errSessionEnded)
-	}
-	if !mayBeDone {
-		return nil, err
-	}
-	// Wrapping err would promise that nothing has changed.
-	unknown := fmt.Errorf("%w: %v", ErrUnknownOutcome, err)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, errors.Join(unknown, context.DeadlineExceeded)
-	}
-	return nil, unknown
-}
-
-func (c *Client) writerSession(ctx context.Context) (writer *session, err error) {
-	select {
-	case writer = <-c.writer:
-		defer func() { c.writer <- writer }()
-	case <-ctx.Done():
-		return nil, c.whyEnded(ctx, "")
-	}
-	if writer != nil && writer.check() == nil {
-		return writer, nil
-	}
-	return c.openSession(ctx, writerTTL, c.owner)
+	return kv.client.writePlainly(ctx, then)
 }

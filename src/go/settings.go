@@ -27,6 +27,7 @@ type settings struct {
 	isTimeoutFirm                  bool
 	log                            *slog.Logger
 	isolated                       bool
+	skipsNumbers                   bool
 
 	addresses  []string
 	lookupHost func(context.Context, string) ([]string, error)
@@ -60,6 +61,12 @@ func WithTimeout(timeout time.Duration) Option {
 	return func(s *settings) { s.timeout, s.isTimeoutFirm = timeout, true }
 }
 
+// WithoutNumberedWrites sends unfenced writes without a number, like
+// RINGFENCE_NUMBERED_WRITES=false. That saves the cluster a session. The client can't repeat such a
+// write after a lost answer, and returns [ErrUnknownOutcome]. A write also goes without a number if
+// the cluster has no room for one.
+func WithoutNumberedWrites() Option { return func(s *settings) { s.skipsNumbers = true } }
+
 // WithOwner describes this process to operators. The default names its program, host and id.
 func WithOwner(owner string) Option { return func(s *settings) { s.owner = owner } }
 
@@ -84,6 +91,9 @@ func newSettings(options []Option) (*settings, error) {
 		return nil, err
 	}
 	if err := s.parseEndpoints(); err != nil {
+		return nil, err
+	}
+	if err := s.parseNumbering(); err != nil {
 		return nil, err
 	}
 	switch {
@@ -133,6 +143,21 @@ func (s *settings) findFiles() error {
 		if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(*file, "~/") {
 			*file = home + (*file)[1:]
 		}
+	}
+	return nil
+}
+
+func (s *settings) parseNumbering() error {
+	value, isSet := os.LookupEnv("RINGFENCE_NUMBERED_WRITES")
+	if !isSet || s.isolated || s.skipsNumbers {
+		return nil
+	}
+	switch strings.ToLower(strings.TrimFunc(value, isPadding)) {
+	case "true", "1", "yes", "on":
+	case "false", "0", "no", "off":
+		s.skipsNumbers = true
+	default:
+		return invalid("RINGFENCE_NUMBERED_WRITES must be true or false, not %q", value)
 	}
 	return nil
 }

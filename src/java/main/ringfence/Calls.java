@@ -142,8 +142,7 @@ final class Calls {
     return repeat(limit, true, attempt);
   }
 
-  private <T> T repeat(Limit limit, boolean isWait, Attempt<T> attempt)
-      throws InterruptedException {
+  <T> T repeat(Limit limit, boolean isWait, Attempt<T> attempt) throws InterruptedException {
     router.openCalls.incrementAndGet();
     try {
       String problem = "no answer";

@@ -18,7 +18,8 @@ import ringfence.v1.KvOuterClass.TxnResponse;
 
 /**
  * Reads and writes keys. Reads are linearizable. Writes are retried, and take effect once; an
- * interrupted one may still take effect. Text is encoded as UTF-8.
+ * interrupted one may still take effect. {@link Settings#numberedWrites} describes the exception.
+ * Text is encoded as UTF-8.
  */
 public final class Kv {
   private final Ringfence client;
@@ -145,28 +146,24 @@ public final class Kv {
   private TxnResponse write(TxnOp.Builder operation) throws InterruptedException {
     Limit limit = limit();
     var txn = TxnRequest.newBuilder().addThen(operation);
-    if (fence != null) {
-      txn.addCompare(Compare.newBuilder().setKey(fence.claim.getName()).setHolds(fence.token()));
+    if (fence == null) {
+      return client.writer.write(txn.build(), limit);
     }
-    while (true) {
-      noteProgress(1);
-      try {
-        Session session = fence == null ? client.sessions.writer(limit) : fence.session;
-        TxnResponse answer =
-            session.write(client.calls, limit, Rpc.TXN, id -> txn.setRequestId(id).build());
-        if (fence != null && !answer.getSucceeded()) {
-          fence.revoke();
-          fence.check();
-        }
-        return answer;
-      } catch (RingfenceException error) {
-        checkFence();
-        if (!error.isSessionGone()) {
-          throw error;
-        }
-      } finally {
-        noteProgress(-1);
+    txn.addCompare(Compare.newBuilder().setKey(fence.claim.getName()).setHolds(fence.token()));
+    noteProgress(1);
+    try {
+      TxnResponse answer =
+          fence.session.write(client.calls, limit, Rpc.TXN, id -> txn.setRequestId(id).build());
+      if (!answer.getSucceeded()) {
+        fence.revoke();
+        fence.check();
       }
+      return answer;
+    } catch (RingfenceException error) {
+      checkFence();
+      throw error;
+    } finally {
+      noteProgress(-1);
     }
   }
 }

@@ -36,6 +36,7 @@ public final class Ringfence implements AutoCloseable {
 
   final Calls calls;
   final Sessions sessions;
+  final PlainWriter writer;
 
   /** Runs the program's listeners, also after a close. Its threads end when they are idle. */
   final Executor callbacks =
@@ -55,12 +56,14 @@ public final class Ringfence implements AutoCloseable {
   private final CompletableFuture<Void> idle = new CompletableFuture<>();
   private final CompletableFuture<Void> closed;
 
-  Ringfence(Calls calls, String owner) {
+  Ringfence(Calls calls, String owner, boolean numbersWrites) {
     this.calls = calls;
     sessions = new Sessions(calls, owner);
+    writer = new PlainWriter(calls, sessions, numbersWrites);
     closed =
         idle.thenRunAsync(
             () -> {
+              writer.close();
               sessions.drain();
               calls.stop();
             },

@@ -35,6 +35,11 @@ public class RingfenceException extends RuntimeException {
     this.reason = reason;
   }
 
+  static RingfenceException unknownOutcome(Throwable cause) {
+    String message = "the write's outcome is unknown: " + cause.getMessage();
+    return new RingfenceException(Kind.UNKNOWN_OUTCOME, "", message, cause);
+  }
+
   /** Returns the kind of failure. */
   public Kind kind() {
     return kind;

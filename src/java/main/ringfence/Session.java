@@ -7,7 +7,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
-import ringfence.RingfenceException.Kind;
 import ringfence.v1.Common.RequestId;
 
 /**
@@ -173,10 +172,7 @@ final class Session {
       if (error.isSessionGone()) {
         ending.end(ENDED);
       }
-      String doubt = "the write's outcome is unknown: " + error.getMessage();
-      throw mayBeDone.get()
-          ? new RingfenceException(Kind.UNKNOWN_OUTCOME, "", doubt, error)
-          : error;
+      throw mayBeDone.get() ? RingfenceException.unknownOutcome(error) : error;
     } finally {
       synchronized (this) {
         openWrites.remove(number).complete(null);

@@ -10,7 +10,6 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.concurrent.locks.ReentrantLock;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import ringfence.v1.SessionOuterClass.ClaimsReport;
@@ -24,15 +23,10 @@ final class Sessions {
   private static final Logger LOG = LoggerFactory.getLogger(Sessions.class);
   private static final int BATCH_MAX = 1000;
 
-  /** The session of unfenced writes holds nothing, so a long TTL blocks nobody. */
-  private static final Duration WRITER_TTL = Duration.ofMinutes(1);
-
   final String owner;
   private final Calls calls;
   private final Set<Session> alive = ConcurrentHashMap.newKeySet();
   private final Set<CompletableFuture<?>> cleanups = ConcurrentHashMap.newKeySet();
-  private final ReentrantLock writerLock = new ReentrantLock();
-  private Session writer;
   private final Semaphore wakeUps = new Semaphore(0);
 
   /** When the next round begins, by {@link System#nanoTime}. */
@@ -173,21 +167,6 @@ final class Sessions {
         });
   }
 
-  /** Returns the session that numbers unfenced writes. */
-  Session writer(Limit limit) throws InterruptedException {
-    if (!writerLock.tryLock(limit.nanosLeft(), TimeUnit.NANOSECONDS)) {
-      throw calls.whyOver(limit, "no answer");
-    }
-    try {
-      if (writer == null || !writer.isAlive()) {
-        writer = open(WRITER_TTL, limit);
-      }
-      return writer;
-    } finally {
-      writerLock.unlock();
-    }
-  }
-
   /** Stops the renewals, so that the session lasts for the rest of its TTL. */
   void leave(Session session) {
     alive.remove(session);
@@ -254,14 +233,6 @@ final class Sessions {
 
   /** Waits for all cleanups. In an outage, it leaves the sessions to their TTL. */
   void drain() {
-    writerLock.lock();
-    try {
-      if (writer != null) {
-        close(writer);
-      }
-    } finally {
-      writerLock.unlock();
-    }
     cleanups.forEach(Limit.of(calls.timeout)::awaitUninterruptibly);
   }
 }

@@ -31,6 +31,7 @@ public final class Settings {
   private String owner;
   private Duration timeout = Duration.ofSeconds(10);
   private boolean isTimeoutFirm;
+  private Boolean numbersWrites;
 
   Settings() {}
 
@@ -80,6 +81,16 @@ public final class Settings {
     return this;
   }
 
+  /**
+   * Says whether unfenced writes get a number, like RINGFENCE_NUMBERED_WRITES. By default they do,
+   * if the cluster has room for one. Without numbers the client saves the cluster a session, but
+   * can't repeat a write after a lost answer, and reports an unknown outcome.
+   */
+  public Settings numberedWrites(boolean isOn) {
+    numbersWrites = isOn;
+    return this;
+  }
+
   /** Describes this process to operators. The default names its id and host. */
   public Settings owner(String description) {
     owner = Objects.requireNonNull(description, "description");
@@ -118,7 +129,20 @@ public final class Settings {
     var router = new Router(addresses, new TlsFiles(ca, cert, key), token);
     String process =
         owner != null ? owner : "java " + ManagementFactory.getRuntimeMXBean().getName();
-    return new Ringfence(new Calls(router, token, login, timeout, isTimeoutFirm), process);
+    boolean numbers = numbersWrites != null ? numbersWrites : isOn("RINGFENCE_NUMBERED_WRITES");
+    return new Ringfence(new Calls(router, token, login, timeout, isTimeoutFirm), process, numbers);
+  }
+
+  /** Reads a switch that is on by default. */
+  private boolean isOn(String variable) {
+    String value = environment.getOrDefault(variable, "true");
+    return switch (unpadded(value).toLowerCase(Locale.ROOT)) {
+      case "true", "1", "yes", "on" -> true;
+      case "false", "0", "no", "off" -> false;
+      default ->
+          throw new IllegalArgumentException(
+              variable + " must be true or false, not \"" + value + "\"");
+    };
   }
 
   /**
