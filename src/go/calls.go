@@ -66,6 +66,9 @@ func (c *Client) request(ctx context.Context) (context.Context, context.CancelFu
 // retry repeats attempt until it succeeds, the cluster refuses it, or ctx ends. The attempt's
 // context has the token, and ends with its route. It serves waits and watches.
 func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route) error) error {
+	c.router.openWaits.Add(1)
+	defer c.router.openWaits.Add(-1)
+	c.router.waitBegun.raise()
 	return c.repeat(ctx, true, attempt)
 }
 
@@ -179,10 +182,11 @@ func (r *route) invoke(ctx context.Context, method string, request any, reply re
 }
 
 func (r *route) invokeOn(ctx context.Context, conn *grpc.ClientConn, method string, request any, reply response) error {
-	defer r.reportWhileSlow(ctx)()
+	defer r.reportWhileSlow(ctx, method == pb.Lock_Acquire_FullMethodName)()
 	if err := conn.Invoke(ctx, method, request, reply); err != nil {
 		return err
 	}
+	r.signsOfLife.Add(1)
 	return r.accept(reply.GetHeader())
 }
 

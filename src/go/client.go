@@ -93,10 +93,12 @@ func New(options ...Option) (*Client, error) {
 		transport:  transport,
 		log:        s.log,
 		lookupHost: s.lookupHost,
+		dialer:     s.dialer,
 		// Only the member that issued a machine token accepts it.
 		discovers: !strings.HasPrefix(token, "rfm."),
 		doubts:    make(signal, 1),
 		lookedUp:  make(signal, 1),
+		waitBegun: make(signal, 1),
 		hosts:     map[string]*host{},
 		changed:   make(chan struct{}),
 		problems:  map[string]string{},

@@ -2,12 +2,18 @@ package ringfence
 
 import (
 	"context"
+	"net"
 	"time"
 )
 
 // WithLookup replaces the name server.
 func WithLookup(lookup func(context.Context, string) ([]string, error)) Option {
 	return func(s *settings) { s.lookupHost = lookup }
+}
+
+// WithDialer replaces the network.
+func WithDialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) Option {
+	return func(s *settings) { s.dialer = dial }
 }
 
 // WithDefaultTimeout is like WithTimeout, but the timeout waits for transfers, as the default does.

@@ -100,11 +100,11 @@ type link struct {
 	bypass *grpc.ClientConn
 }
 
-func (h *host) dial(target string, transport credentials.TransportCredentials) (*link, error) {
+func (h *host) dial(target string, dial dialer, transport credentials.TransportCredentials) (*link, error) {
 	pauses := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
 	open := func(meter *traffic, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 		return grpc.NewClient("passthrough:///"+h.address, append(options,
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return meter.dial(ctx, target) }),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return meter.dial(ctx, dial, target) }),
 			grpc.WithTransportCredentials(transport),
 			grpc.WithNoProxy(),
 			grpc.WithDisableRetry(),

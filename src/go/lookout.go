@@ -3,25 +3,35 @@ package ringfence
 import (
 	"context"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
-	// A call is slow after this time without an answer. That is half the shortest default election.
+	// A call or a check is slow after this time. That is half the shortest default election.
 	slowAfter = 150 * time.Millisecond
-	// The lookout asks at most this often, and waits this long for the answer.
-	askInterval = 200 * time.Millisecond
-	// An older call causes no more questions, because it may be a long wait. The pings cover it.
+	// The lookout begins a check at most this often.
+	checkInterval = 200 * time.Millisecond
+	// An older call causes no more checks. The heartbeats or the pings cover it.
 	youngFor = 2 * time.Second
+	// A check counts a silence in these steps. So a pause of the client itself counts as one step.
+	step = 25 * time.Millisecond
+	// After another member has passed, the suspect has as long as that took, within these bounds.
+	graceMin, graceMax = 100 * time.Millisecond, time.Second
+	// A transfer counts as a sign of life for this long, which covers a packet that is lost twice.
+	stallMax = 700 * time.Millisecond
 )
 
-// reportWhileSlow wakes the route's lookout while a call that begins now is slow and young.
-func (r *route) reportWhileSlow(ctx context.Context) (stop func()) {
+// reportWhileSlow raises suspicions while a call that begins now is slow and young. A wait is slow
+// by nature, so it raises none while heartbeats flow.
+func (r *route) reportWhileSlow(ctx context.Context, isWait bool) (stop func()) {
 	sent := time.Now()
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(slowAfter, func() {
-		for ctx.Err() == nil {
-			r.slow.raise()
-			if sleep(ctx, askInterval); time.Since(sent) > youngFor {
+		for ctx.Err() == nil && !(isWait && r.hasHeartbeats.Load()) {
+			r.suspicions.raise()
+			if sleep(ctx, checkInterval); time.Since(sent) > youngFor {
 				return
 			}
 		}
@@ -32,60 +42,120 @@ func (r *route) reportWhileSlow(ctx context.Context) (stop func()) {
 	}
 }
 
-// A lookout asks the other members who leads, while calls are slow. A frozen leader breaks no
-// connection, and a ping would notice it only seconds after the election.
+// A lookout judges the health of a route's member. A member that is frozen or cut off breaks no
+// connection, so the lookout checks it when a call is slow or a heartbeat is late.
 type lookout struct {
-	route *route
-	// The term in which the router chose the route.
-	term   uint64
-	others []*link
-	turn   int
+	router *router
+	route  *route
+	// The answer for which the router chose the route.
+	chosen *finding
 }
 
-// startLookout also serves a route to a follower, which may win an election unnoticed.
-func (r *router) startLookout(current *route, found *finding) (stop func()) {
-	l := &lookout{route: current, term: found.Header.GetTerm()}
-	for _, h := range r.hosts {
-		for _, other := range h.links {
-			if other.target != current.target {
-				l.others = append(l.others, other)
+// run returns when there is a reason to look for another member.
+func (l *lookout) run() {
+	for {
+		select {
+		case <-l.route.ctx.Done():
+			return
+		case <-l.router.doubts:
+			return
+		case <-l.route.suspicions:
+		case <-time.After(pingInterval):
+			// Behind a proxy, the heartbeats may come from another member than the answers.
+			if l.route.isDirect && l.route.hasHeartbeats.Load() {
+				continue
+			}
+		}
+		next := time.Now().Add(checkInterval)
+		if l.router.openCalls.Load() > 0 && !l.check() {
+			return
+		}
+		sleep(l.route.ctx, time.Until(next))
+	}
+}
+
+// check reports whether the member is healthy. It asks the others too if the member stays silent.
+func (l *lookout) check() bool {
+	ctx, cancel := context.WithCancel(l.route.ctx)
+	defer cancel()
+	verdict := make(chan bool, 1)
+	l.router.helpers.Go(func() { verdict <- l.ping(ctx) })
+	var passes <-chan pass
+	// The member's silence, and its length at which the grace ends, or 0.
+	var silence, limit time.Duration
+	for signs := l.route.signsOfLife.Load(); ; {
+		select {
+		case isHealthy := <-verdict:
+			return isHealthy
+		case <-l.router.doubts:
+			return false
+		case other := <-passes:
+			if l.namesSuccessor(other.finding) {
+				l.route.end()
+				return false
+			} else if limit == 0 {
+				limit = silence + min(max(other.took, graceMin), graceMax)
+			}
+		case <-time.After(step):
+			if now := l.route.signsOfLife.Load(); now != signs {
+				signs, silence = now, 0
+			} else if silence += step; passes == nil && silence >= slowAfter {
+				passes = l.askOthers(ctx)
+			} else if limit != 0 && silence >= limit && !l.route.traffic.isBusy(stallMax) {
+				return false
 			}
 		}
 	}
-	ctx, cancel := context.WithCancel(current.ctx)
-	r.helpers.Go(func() { l.run(ctx) })
-	return cancel
 }
 
-// run ends the route when another member has won an election, so that all calls and streams move.
-func (l *lookout) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.route.slow:
-		}
-		next := time.Now().Add(askInterval)
-		if l.findsSuccessor(ctx, next) {
-			l.route.end()
-		}
-		sleep(ctx, time.Until(next))
+// ping reports whether the member shows a majority, under the same leader and in the same history.
+func (l *lookout) ping(ctx context.Context) bool {
+	via := l.route
+	floor := via.history.revision.Load()
+	answer := probe(ctx, via.link, via.conn, true, pingInterval)
+	if status.Code(answer.err) == codes.DeadlineExceeded && via.traffic.isBusy(pingInterval) {
+		answer = probe(ctx, via.link, via.bypass, true, probeTimeout)
 	}
+	return answer.err == nil && answer.Leader == l.chosen.Leader &&
+		answer.Header.GetRevision() >= floor && via.accept(answer.Header) == nil
 }
 
-// findsSuccessor judges the first answer. The members take turns, because one of them may be cut
-// off together with the leader.
-func (l *lookout) findsSuccessor(ctx context.Context, deadline time.Time) bool {
-	for range l.others {
-		left := time.Until(deadline)
-		if left <= 0 {
-			break
-		}
-		l.turn = (l.turn + 1) % len(l.others)
-		other := l.others[l.turn]
-		if answer := probe(ctx, other, other.conn, false, left); answer.err == nil && l.route.history.includes(answer.Header) {
-			return answer.Header.GetTerm() > l.term && answer.Leader != 0 && answer.Leader != l.route.member
+// A pass is the answer of another member that has shown a majority.
+type pass struct {
+	*finding
+	took time.Duration
+}
+
+// askOthers asks each other member until it passes. Such a read waits for the end of an election,
+// so it is the quickest way to learn of a successor.
+func (l *lookout) askOthers(ctx context.Context) <-chan pass {
+	passes := make(chan pass)
+	ask := func(other *link) {
+		for wait := graceMin; ctx.Err() == nil; wait *= 2 {
+			sent := time.Now()
+			answer := probe(ctx, other, other.conn, true, probeTimeout)
+			if answer.err == nil && l.route.history.includes(answer.Header) {
+				select {
+				case passes <- pass{answer, time.Since(sent)}:
+				case <-ctx.Done():
+				}
+				return
+			}
+			sleep(ctx, wait)
 		}
 	}
-	return false
+	for _, h := range l.router.hosts {
+		for _, other := range h.links {
+			if other.target != l.route.target {
+				l.router.helpers.Go(func() { ask(other) })
+			}
+		}
+	}
+	return passes
+}
+
+// namesSuccessor reports whether another member has won an election since the route's was chosen.
+func (l *lookout) namesSuccessor(other *finding) bool {
+	return other.Header.GetTerm() > l.chosen.Header.GetTerm() &&
+		other.Leader != 0 && other.Leader != l.route.member
 }

@@ -2,100 +2,56 @@ package ringfence_test
 
 import (
 	"context"
-	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"ringfence"
-	pb "ringfence/ringfencepb"
 )
 
-// A belief is a fake member's view of the cluster.
-type belief struct{ cluster, leader, term uint64 }
-
-var firstTerm = belief{cluster: 1, leader: 1, term: 5}
-
-// A fakeMember answers pings only while it believes that it leads, so no survey picks a follower.
-type fakeMember struct {
-	pb.UnimplementedClusterServer
-	pb.UnimplementedKvServer
-	id     uint64
-	belief atomic.Pointer[belief]
-	// The member adopts this belief when a client abandons a read.
-	later atomic.Pointer[belief]
-	// Reads wait until this is closed.
-	proceed                 chan struct{}
-	reads, pings, questions atomic.Int64
-}
-
-func (m *fakeMember) header() *pb.ResponseHeader {
-	known := m.belief.Load()
-	return &pb.ResponseHeader{ClusterId: known.cluster, NodeId: m.id, Term: known.term}
-}
-
-func (m *fakeMember) Members(_ context.Context, request *pb.ClusterMembersRequest) (*pb.ClusterMembersResponse, error) {
-	known := m.belief.Load()
-	if request.Consistency == pb.Consistency_CONSISTENCY_STALE {
-		m.questions.Add(1)
-	} else if m.pings.Add(1); known.leader != m.id {
-		return nil, status.Error(codes.Unavailable, "no majority")
-	}
-	return &pb.ClusterMembersResponse{Header: m.header(), Leader: known.leader}, nil
-}
-
-func (m *fakeMember) Range(ctx context.Context, _ *pb.RangeRequest) (*pb.RangeResponse, error) {
-	m.reads.Add(1)
-	select {
-	case <-m.proceed:
-		return &pb.RangeResponse{Header: m.header()}, nil
-	case <-ctx.Done():
-		if later := m.later.Load(); later != nil {
-			m.belief.Store(later)
-		}
-		return nil, ctx.Err()
+func atMost[T int64 | time.Duration](t *testing.T, what string, got, limit T) {
+	t.Helper()
+	if got > limit {
+		t.Errorf("%s: got %v, want at most %v", what, got, limit)
 	}
 }
 
-// startFakes returns a leader, a follower, and a client that also knows a member that serves nothing.
-func startFakes(t *testing.T) (leader, follower *fakeMember, client *ringfence.Client) {
-	var members []*fakeMember
-	var addresses []string
-	for id := range uint64(3) {
-		member := &fakeMember{id: id + 1, proceed: make(chan struct{})}
-		member.belief.Store(&firstTerm)
-		listener, server := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
-		if member.id < 3 {
-			pb.RegisterClusterServer(server, member)
-			pb.RegisterKvServer(server, member)
-		}
-		go server.Serve(listener)
-		t.Cleanup(server.Stop)
-		members, addresses = append(members, member), append(addresses, listener.Addr().String())
+// watchThrice keeps three watches open, until the test ends or calls stop.
+func watchThrice(t *testing.T, client *ringfence.Client) (stop func()) {
+	ctx, stop := context.WithCancel(t.Context())
+	for range 3 {
+		go func() {
+			for range client.Watch(ctx, "key") {
+			}
+		}()
 	}
-	client = must(ringfence.Connect(t.Context(), ringfence.WithoutEnvironment(),
-		ringfence.WithEndpoints(addresses...), ringfence.WithTimeout(time.Minute)))
-	t.Cleanup(func() { client.Close() })
-	return members[0], members[1], client
+	return stop
 }
 
-// The old leader passes every ping until the client abandons a call, so pings can't help.
-func TestASlowCallMovesToTheSuccessor(t *testing.T) {
-	leader, successor, client := startFakes(t)
-	nextTerm := belief{cluster: 1, leader: 2, term: 6}
-	leader.later.Store(&nextTerm)
-	successor.belief.Store(&nextTerm)
-	close(successor.proceed)
-	is(t, errorOf(client.KV().List(t.Context(), "key")), nil)
-	equal(t, successor.reads.Load(), 1)
+func TestASlowCallLeavesAFrozenMember(t *testing.T) {
+	for name, trial := range map[string]struct {
+		other  belief
+		within time.Duration
+	}{
+		"at once for a successor": {nextTerm, 400 * time.Millisecond},
+		"or else after a grace":   {firstTerm, 500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				leader, follower, client := startFakes(t)
+				leader.isFrozen.Store(true)
+				follower.belief.Store(&trial.other)
+				begun := time.Now()
+				is(t, errorOf(client.KV().List(t.Context(), "key")), nil)
+				atMost(t, "the call's time", time.Since(begun), trial.within)
+				equal(t, follower.reads.Load(), 1)
+			})
+		})
+	}
 }
 
-func TestASlowLeaderKeepsItsCallsAndTheQuestionsEnd(t *testing.T) {
+func TestASlowLeaderKeepsItsCallsAndTheChecksEnd(t *testing.T) {
 	for name, other := range map[string]belief{
 		"the same leader":     firstTerm,
 		"the same, once more": {cluster: 1, leader: 1, term: 6},
@@ -104,27 +60,101 @@ func TestASlowLeaderKeepsItsCallsAndTheQuestionsEnd(t *testing.T) {
 		"a stranger's leader": {cluster: 2, leader: 3, term: 6},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			const calls = 20
-			leader, follower, client := startFakes(t)
-			follower.belief.Store(&other)
-			begun := time.Now()
-			var readers sync.WaitGroup
-			for range calls {
-				readers.Go(func() { is(t, errorOf(client.KV().List(t.Context(), "key")), nil) })
-			}
-			for leader.reads.Load() < calls && time.Since(begun) < time.Minute {
-				time.Sleep(time.Millisecond)
-			}
-			allowed := int64((time.Since(begun)+2*time.Second)/(200*time.Millisecond)) + 4
-			time.Sleep(5 * time.Second)
-			close(leader.proceed)
-			readers.Wait()
-			equal(t, leader.reads.Load(), calls)
-			// A survey sends a ping with each of its questions.
-			if asked := follower.questions.Load() - follower.pings.Load(); asked > allowed {
-				t.Errorf("the client asked %d times, more than %d", asked, allowed)
+			synctest.Test(t, func(t *testing.T) {
+				const calls = 20
+				leader, follower, client := startFakes(t)
+				follower.belief.Store(&other)
+				follower.checkDelay.Store(int64(300 * time.Millisecond))
+				leader.checkDelay.Store(int64(700 * time.Millisecond))
+				leader.readDelay.Store(int64(9 * time.Second))
+				var readers sync.WaitGroup
+				for range calls {
+					readers.Go(func() { is(t, errorOf(client.KV().List(t.Context(), "key")), nil) })
+				}
+				readers.Wait()
+				equal(t, leader.reads.Load(), calls)
+				equal(t, follower.checks.Load() > 0, true)
+				equal(t, follower.staleQuestions.Load(), 0)
+				atMost(t, "the checks", leader.checks.Load(), 8)
+			})
+		})
+	}
+}
+
+func TestAnyAnswerIsASignOfLife(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, follower, client := startFakes(t)
+		leader.checkDelay.Store(int64(900 * time.Millisecond))
+		leader.readDelay.Store(int64(250 * time.Millisecond))
+		var readers sync.WaitGroup
+		for range 50 {
+			readers.Go(func() { is(t, errorOf(client.KV().List(t.Context(), "key")), nil) })
+			time.Sleep(100 * time.Millisecond)
+		}
+		readers.Wait()
+		equal(t, follower.reads.Load()+follower.staleQuestions.Load(), 0)
+	})
+}
+
+func TestWatchesShareHeartbeatsThatReplaceThePings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, _, client := startFakes(t)
+		stop := watchThrice(t, client)
+		time.Sleep(time.Minute)
+		equal(t, leader.streams.Load(), 1)
+		atMost(t, "the checks", leader.checks.Load(), 1)
+		stop()
+		time.Sleep(4 * time.Second)
+		equal(t, leader.listeners.Load(), 0)
+	})
+}
+
+func TestWatchesLeaveAFrozenMember(t *testing.T) {
+	for name, trial := range map[string]struct {
+		isOld  bool
+		within time.Duration
+	}{
+		"with heartbeats": {false, 900 * time.Millisecond},
+		"with pings":      {true, 1700 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for phase := range time.Duration(12) {
+				synctest.Test(t, func(t *testing.T) {
+					leader, follower, client := startFakes(t)
+					leader.isOld.Store(trial.isOld)
+					watchThrice(t, client)
+					time.Sleep(2*time.Second + phase*110*time.Millisecond)
+					leader.isFrozen.Store(true)
+					time.Sleep(trial.within)
+					equal(t, follower.watches.Load(), 3)
+				})
 			}
 		})
 	}
+}
+
+func TestWatchesFollowAHandOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, follower, client := startFakes(t)
+		watchThrice(t, client)
+		time.Sleep(time.Second)
+		leader.belief.Store(&nextTerm)
+		follower.belief.Store(&nextTerm)
+		time.Sleep(time.Second)
+		equal(t, follower.watches.Load(), 3)
+	})
+}
+
+func TestAnOldMemberIsAskedForHeartbeatsNowAndThen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, _, client := startFakes(t)
+		leader.isOld.Store(true)
+		watchThrice(t, client)
+		time.Sleep(time.Minute)
+		atMost(t, "the streams", leader.streams.Load(), 6)
+		atMost(t, "the checks", leader.checks.Load(), 60)
+		leader.isOld.Store(false)
+		time.Sleep(11 * time.Second)
+		equal(t, leader.listeners.Load(), 1)
+	})
 }

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// While calls are open, their member gets a ping this often, and has this long to answer.
+	// While calls are open and no heartbeats flow, the member gets a ping this often. It has this
+	// long to answer one.
 	pingInterval = time.Second
 	// A probe that takes longer is sent again. Its connection goes on.
 	probeTimeout = 3 * time.Second
@@ -46,11 +47,16 @@ type route struct {
 	// Unless the route is direct, a proxy may cut a call that is silent for long.
 	isDirect bool
 	answers  atomic.Uint64
-	// Slow calls raise this.
-	slow    signal
-	history *history
-	ctx     context.Context
-	end     context.CancelFunc
+	// Counts the heartbeats and the answers to requests. A member without a majority sends neither,
+	// but may still send a watch's messages.
+	signsOfLife atomic.Uint64
+	// The heartbeats are frequent, and the next one isn't late.
+	hasHeartbeats atomic.Bool
+	// Slow calls and late heartbeats raise this.
+	suspicions signal
+	history    *history
+	ctx        context.Context
+	end        context.CancelFunc
 }
 
 // accept notes an answer's revision, and refuses the answer of another cluster.
@@ -87,10 +93,13 @@ type router struct {
 	transport  credentials.TransportCredentials
 	log        *slog.Logger
 	lookupHost func(context.Context, string) ([]string, error)
+	dialer     dialer
 	discovers  bool
 	doubts     signal
 	lookedUp   signal
-	openCalls  atomic.Int64
+	waitBegun  signal
+	// The waits, which include watches, are also among the calls.
+	openCalls, openWaits atomic.Int64
 
 	// Only the goroutine of run uses these.
 	hosts   map[string]*host
@@ -147,7 +156,7 @@ func (r *router) run() {
 	for found := r.findMember(); found != nil; found = r.findMember() {
 		r.learnHosts(found)
 		r.prune(found.link)
-		r.supervise(r.adopt(found), found)
+		(&lookout{router: r, route: r.adopt(found), chosen: found}).run()
 		pause(r.running, 0)
 	}
 	for _, h := range r.hosts {
@@ -156,31 +165,6 @@ func (r *router) run() {
 		}
 	}
 	r.helpers.Wait()
-}
-
-// supervise returns when there is a reason to look for another member.
-func (r *router) supervise(current *route, found *finding) {
-	defer r.startLookout(current, found)()
-	for {
-		select {
-		case <-current.ctx.Done():
-			return
-		case <-r.doubts:
-			return
-		case <-time.After(pingInterval):
-		}
-		if r.openCalls.Load() > 0 {
-			floor := current.history.revision.Load()
-			answer := probe(current.ctx, current.link, current.conn, true, pingInterval)
-			if status.Code(answer.err) == codes.DeadlineExceeded && current.traffic.isBusy(pingInterval) {
-				answer = probe(current.ctx, current.link, current.bypass, true, probeTimeout)
-			}
-			if answer.err != nil || answer.Leader != found.Leader ||
-				answer.Header.GetRevision() < floor || current.accept(answer.Header) != nil {
-				return
-			}
-		}
-	}
 }
 
 func (r *router) adopt(found *finding) *route {
@@ -200,7 +184,7 @@ func (r *router) adopt(found *finding) *route {
 		old.end()
 	}
 	next := &route{link: found.link, member: found.Header.GetNodeId(), isDirect: found.isDirect, history: r.history}
-	next.slow = make(signal, 1)
+	next.suspicions = make(signal, 1)
 	next.ctx, next.end = context.WithCancel(r.running)
 	_ = next.accept(found.Header) // A refusal ends the route.
 	// gRPC would reconnect by itself, perhaps to another cluster.
@@ -208,6 +192,7 @@ func (r *router) adopt(found *finding) *route {
 		next.conn.WaitForStateChange(next.ctx, connectivity.Ready)
 		next.end()
 	})
+	r.helpers.Go(func() { r.listen(next) })
 	close(r.changed)
 	r.current, r.changed = next, make(chan struct{})
 	return next

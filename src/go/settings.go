@@ -31,6 +31,7 @@ type settings struct {
 
 	addresses  []string
 	lookupHost func(context.Context, string) ([]string, error)
+	dialer     dialer
 }
 
 // WithEndpoints names members as host:port, like RINGFENCE_ENDPOINTS. The client finds the others.
@@ -80,6 +81,7 @@ func newSettings(options []Option) (*settings, error) {
 	host, _ := os.Hostname()
 	owner := fmt.Sprintf("%.40s on %.64s (process %d)", filepath.Base(os.Args[0]), host, os.Getpid())
 	s := &settings{owner: owner, timeout: 10 * time.Second, lookupHost: net.DefaultResolver.LookupHost}
+	s.dialer = new(net.Dialer).DialContext
 	for _, option := range options {
 		option(s)
 	}

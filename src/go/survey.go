@@ -158,7 +158,7 @@ func (s *survey) beginRound(redials bool) {
 }
 
 func (s *survey) dial(h *host, target string) {
-	if l, err := h.dial(target, s.transport); err != nil {
+	if l, err := h.dial(target, s.dialer, s.transport); err != nil {
 		s.note(h.address, err.Error())
 	} else if l.String() != h.address {
 		s.note(h.address, "")

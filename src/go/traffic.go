@@ -28,8 +28,11 @@ func (t *traffic) isBusy(within time.Duration) bool {
 	return t.uploads.Load() > 0 || last != nil && time.Since(*last) < within
 }
 
-func (t *traffic) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+// Only tests replace the dialer.
+type dialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+func (t *traffic) dial(ctx context.Context, dial dialer, address string) (net.Conn, error) {
+	conn, err := dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -62,7 +62,8 @@ final class Calls {
     this.isTimeoutFirm = isTimeoutFirm;
     timer.setRemoveOnCancelPolicy(true);
     spawn(() -> router.run(this));
-    spawn(router.lookout::run);
+    spawn(() -> router.slowCalls.run(router.lookout));
+    spawn(() -> router.heartbeats.run(router));
     if (login != null) {
       spawn(() -> login.run(this));
     }
@@ -139,7 +140,12 @@ final class Calls {
 
   /** Repeats the attempt until it succeeds, the cluster refuses it, or the limit is over. */
   <T> T retry(Limit limit, Attempt<T> attempt) throws InterruptedException {
-    return repeat(limit, true, attempt);
+    router.heartbeats.beginWait();
+    try {
+      return repeat(limit, true, attempt);
+    } finally {
+      router.heartbeats.endWait();
+    }
   }
 
   <T> T repeat(Limit limit, boolean isWait, Attempt<T> attempt) throws InterruptedException {

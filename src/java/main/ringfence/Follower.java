@@ -43,6 +43,8 @@ abstract class Follower<Q, A, T> implements Feed<T> {
     // The router must also check the member between two polls.
     calls.router.openCalls.incrementAndGet();
     ending.add(calls.router.openCalls::decrementAndGet);
+    calls.router.heartbeats.beginWait();
+    ending.add(calls.router.heartbeats::endWait);
     try {
       readUntil(() -> isStarted, Limit.FOREVER);
     } finally {

@@ -1,5 +1,6 @@
 package ringfence;
 
+import io.grpc.Channel;
 import io.grpc.Metadata;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
@@ -18,7 +19,8 @@ record Route(
     History history,
     TokenFile token,
     Ending ending,
-    Lookout lookout) {
+    Health health,
+    SlowCalls slowCalls) {
   private static final Metadata.Key<String> GAVE_UP =
       Metadata.Key.of("ringfence-gave-up", Metadata.ASCII_STRING_MARSHALLER);
 
@@ -41,6 +43,18 @@ record Route(
       instance.compareAndSet(0, header.getInstanceId());
       revision.accumulateAndGet(header.getRevision(), Math::max);
     }
+  }
+
+  /** The member's signs of life. */
+  static final class Health {
+    /**
+     * Counts the heartbeats and the answers to requests. A member without a majority sends neither,
+     * but may still send a watch's messages.
+     */
+    final AtomicLong signsOfLife = new AtomicLong();
+
+    /** The heartbeats are frequent, and the next one isn't late. */
+    volatile boolean hasHeartbeats;
   }
 
   /** Notes an answer's revision, and refuses the answer of another cluster. */
@@ -68,7 +82,11 @@ record Route(
 
   /** Starts a call that may outlive the route. */
   <Q, A> CompletableFuture<A> send(Rpc<Q, A> rpc, Q request) {
-    return lookout.track(this, rpc.send(link.channel, token.headers(), request, this::accept));
+    return send(link.channel, token.headers(), rpc, request);
+  }
+
+  private <Q, A> CompletableFuture<A> send(Channel via, Metadata headers, Rpc<Q, A> rpc, Q query) {
+    return slowCalls.track(this, rpc, rpc.send(via, headers, query, this::accept));
   }
 
   /** Like {@link #send}, but says why the holder gave up, unless the cause is empty. */
@@ -77,12 +95,12 @@ record Route(
     if (!cause.isEmpty()) {
       headers.put(GAVE_UP, cause);
     }
-    return lookout.track(this, rpc.send(link.channel, headers, request, this::accept));
+    return send(link.channel, headers, rpc, request);
   }
 
   /** Like {@link #send}, but doesn't wait behind a transfer. */
   <Q, A> CompletableFuture<A> sendOnBypass(Rpc<Q, A> rpc, Q request) {
-    return lookout.track(this, rpc.send(link.bypass, token.headers(), request, this::accept));
+    return send(link.bypass, token.headers(), rpc, request);
   }
 
   <Q, A> A call(Rpc<Q, A> rpc, Q request, Limit limit) throws InterruptedException {

@@ -1,7 +1,6 @@
 package ringfence;
 
 import io.grpc.ConnectivityState;
-import io.grpc.StatusRuntimeException;
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
@@ -9,7 +8,6 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentSkipListMap;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.slf4j.Logger;
@@ -23,7 +21,10 @@ import ringfence.Survey.Finding;
 final class Router {
   private static final Logger LOG = LoggerFactory.getLogger(Router.class);
 
-  /** While calls are open, their member gets a ping this often, and has this long to answer. */
+  /**
+   * While calls are open and no heartbeats flow, the member gets a ping this often. It has this
+   * long to answer one.
+   */
   static final Duration PING_INTERVAL = Duration.ofSeconds(1);
 
   /** A probe that takes longer is sent again. Its connection goes on. */
@@ -32,14 +33,15 @@ final class Router {
   final AtomicInteger openCalls = new AtomicInteger();
   private final TlsFiles tls;
   private final TokenFile token;
-  private final Semaphore doubts = new Semaphore(0);
   private final Map<String, String> problems = new ConcurrentSkipListMap<>();
   private volatile Route current;
   private volatile boolean isSurveyStuck;
   private volatile Ending changed = new Ending();
 
   private final Map<String, Host> hosts = new ConcurrentHashMap<>();
-  final Lookout lookout = new Lookout(hosts.values());
+  final Lookout lookout = new Lookout();
+  final SlowCalls slowCalls = new SlowCalls();
+  final Heartbeats heartbeats = new Heartbeats();
 
   /** Links of former routes, whose last calls may still be open. */
   private final Set<Link> retired = ConcurrentHashMap.newKeySet();
@@ -80,7 +82,7 @@ final class Router {
   }
 
   void doubt() {
-    doubts.release();
+    lookout.doubt();
   }
 
   /** Describes each member while a survey finds none that works. Otherwise returns "". */
@@ -97,7 +99,7 @@ final class Router {
       adopt(found);
       learnHosts(found);
       prune(found.link(), last, calls);
-      supervise(found);
+      lookout.run(this, current, found);
       Limit.of(Limit.backoff(0)).sleep();
     }
   }
@@ -118,32 +120,12 @@ final class Router {
     isSurveyStuck = true;
   }
 
-  /** Returns when there is a reason to look for another member. */
-  private void supervise(Finding found) throws InterruptedException {
-    Link link = found.link();
-    while (route() != null && !doubts.tryAcquire(PING_INTERVAL.toNanos(), TimeUnit.NANOSECONDS)) {
-      if (openCalls.get() > 0) {
-        long floor = current.history().revision.get();
-        var ping = link.ask(link.channel, true);
-        Limit limit = Limit.of(PING_INTERVAL, current.ending());
-        if (!limit.await(ping) && isBusy(PING_INTERVAL)) {
-          ping.cancel(false);
-          ping = link.ask(link.bypass, true);
-          limit = Limit.of(PROBE_TIMEOUT, current.ending());
-        }
-        try {
-          var answer = limit.get(ping);
-          current.accept(answer.getHeader());
-          if (answer.getLeader() != found.answer().getLeader()
-              || answer.getHeader().getRevision() < floor) {
-            return;
-          }
-        } catch (StatusRuntimeException failed) {
-          ping.cancel(false);
-          return;
-        }
-      }
-    }
+  /** Returns the links to the other members. */
+  List<Link> linksBeside(Route route) {
+    return hosts.values().stream()
+        .flatMap(host -> host.links.stream())
+        .filter(link -> !link.target.equals(route.link().target))
+        .toList();
   }
 
   private void adopt(Finding found) {
@@ -164,7 +146,9 @@ final class Router {
       link.channel.notifyWhenStateChanged(
           ConnectivityState.READY, () -> ending.end("the connection broke"));
       boolean isDirect = link.isDirect(found.answer());
-      current = new Route(link, header.getNodeId(), isDirect, history, token, ending, lookout);
+      long member = header.getNodeId();
+      var health = new Route.Health();
+      current = new Route(link, member, isDirect, history, token, ending, health, slowCalls);
       Ending change = changed;
       changed = new Ending();
       change.end("there is a new route");
@@ -172,8 +156,7 @@ final class Router {
         old.ending().end("another member answered first");
       }
     }
-    lookout.follow(current, header.getTerm());
-    doubts.drainPermits();
+    lookout.clearDoubts();
   }
 
   private void learnHosts(Finding found) {

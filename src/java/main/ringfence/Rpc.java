@@ -15,6 +15,8 @@ import ringfence.v1.AccessGrpc;
 import ringfence.v1.AccessOuterClass.AccessLoginRequest;
 import ringfence.v1.AccessOuterClass.AccessLoginResponse;
 import ringfence.v1.ClusterGrpc;
+import ringfence.v1.ClusterOuterClass.ClusterHeartbeatsRequest;
+import ringfence.v1.ClusterOuterClass.ClusterHeartbeatsResponse;
 import ringfence.v1.ClusterOuterClass.ClusterMembersRequest;
 import ringfence.v1.ClusterOuterClass.ClusterMembersResponse;
 import ringfence.v1.Common.ResponseHeader;
@@ -51,6 +53,8 @@ import ringfence.v1.WatchOuterClass.WatchResponse;
 record Rpc<Q, A>(MethodDescriptor<Q, A> method, Function<A, ResponseHeader> header) {
   static final Rpc<ClusterMembersRequest, ClusterMembersResponse> MEMBERS =
       new Rpc<>(ClusterGrpc.getMembersMethod(), ClusterMembersResponse::getHeader);
+  static final Rpc<ClusterHeartbeatsRequest, ClusterHeartbeatsResponse> HEARTBEATS =
+      new Rpc<>(ClusterGrpc.getHeartbeatsMethod(), ClusterHeartbeatsResponse::getHeader);
   static final Rpc<AccessLoginRequest, AccessLoginResponse> LOGIN =
       new Rpc<>(AccessGrpc.getLoginMethod(), AccessLoginResponse::getHeader);
   static final Rpc<SessionOpenRequest, SessionOpenResponse> OPEN =

@@ -8,11 +8,13 @@ import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
 
 /** A streaming call that one thread reads. An unread stream delays only itself. */
 final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable {
   final Route route;
   private final Rpc<Q, A> rpc;
+  private final Supplier<Metadata> headers;
   private final ClientCall<Q, A> call;
   private final Queue<A> messages = new ArrayDeque<>();
   private final CompletableFuture<Void> answered = new CompletableFuture<>();
@@ -28,8 +30,13 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   private volatile Long activeAt;
 
   Stream(Route route, Rpc<Q, A> rpc) {
+    this(route, rpc, route.token()::headers);
+  }
+
+  Stream(Route route, Rpc<Q, A> rpc, Supplier<Metadata> headers) {
     this.route = route;
     this.rpc = rpc;
+    this.headers = headers;
     call = rpc.newCall(route.link().channel);
   }
 
@@ -37,7 +44,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   void start() {
     synchronized (sending) {
       if (!isClosed) {
-        call.start(this, route.token().headers());
+        call.start(this, headers.get());
         call.request(8);
         activeAt = System.nanoTime();
       }

@@ -1,175 +1,184 @@
 package ringfence;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.grpc.Server;
-import io.grpc.Status;
-import io.grpc.netty.NettyServerBuilder;
-import io.grpc.stub.ServerCallStreamObserver;
-import io.grpc.stub.StreamObserver;
-import java.io.IOException;
-import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.Semaphore;
+import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import ringfence.v1.ClusterGrpc;
-import ringfence.v1.ClusterOuterClass.ClusterMembersRequest;
+import ringfence.FakeMember.Belief;
 import ringfence.v1.ClusterOuterClass.ClusterMembersResponse;
-import ringfence.v1.Common.Consistency;
 import ringfence.v1.Common.ResponseHeader;
-import ringfence.v1.KvGrpc;
-import ringfence.v1.KvOuterClass.RangeRequest;
-import ringfence.v1.KvOuterClass.RangeResponse;
 
-/** Slow calls at a fake leader. The client also knows a follower, and a member that refuses. */
+/**
+ * Silences of a fake leader. A busy machine can cause extra checks and surveys, so some tests wait
+ * for a stretch without them. A wrong client never has one, and fails by the timeout.
+ */
 @Timeout(300)
 class LookoutTest {
   private static final int CALLS = 20;
 
-  /** A fake member's view of the cluster. */
-  private record Belief(long cluster, long leader, long term) {}
-
-  /** Answers pings only while it believes that it leads, so no survey picks a follower. */
-  private static final class FakeMember implements ClusterGrpc.AsyncService, KvGrpc.AsyncService {
-    final long id;
-    final AtomicInteger reads = new AtomicInteger();
-    final AtomicInteger pings = new AtomicInteger();
-    final AtomicInteger questions = new AtomicInteger();
-
-    /** Reads wait for this. */
-    final CompletableFuture<Void> proceed = new CompletableFuture<>();
-
-    volatile Belief belief = new Belief(1, 1, 5);
-
-    /** The member adopts this belief when a client abandons a read. */
-    volatile Belief later = belief;
-
-    FakeMember(long id) {
-      this.id = id;
-    }
-
-    ResponseHeader.Builder header(Belief known) {
-      var header = ResponseHeader.newBuilder().setNodeId(id);
-      return header.setClusterId(known.cluster).setTerm(known.term);
-    }
-
-    @Override
-    public void members(ClusterMembersRequest request, StreamObserver<ClusterMembersResponse> out) {
-      Belief known = belief;
-      boolean isStale = request.getConsistency() == Consistency.CONSISTENCY_STALE;
-      (isStale ? questions : pings).incrementAndGet();
-      if (!isStale && known.leader != id) {
-        out.onError(Status.UNAVAILABLE.asRuntimeException());
-        return;
-      }
-      var answer = ClusterMembersResponse.newBuilder().setHeader(header(known));
-      out.onNext(answer.setLeader(known.leader).build());
-      out.onCompleted();
-    }
-
-    @Override
-    public void range(RangeRequest request, StreamObserver<RangeResponse> out) {
-      ((ServerCallStreamObserver<RangeResponse>) out).setOnCancelHandler(() -> belief = later);
-      reads.incrementAndGet();
-      proceed.thenRun(
-          () -> {
-            out.onNext(RangeResponse.newBuilder().setHeader(header(belief)).build());
-            out.onCompleted();
-          });
-    }
-  }
-
-  private final FakeMember leader = new FakeMember(1);
-  private final FakeMember follower = new FakeMember(2);
-  private final List<Server> servers = new ArrayList<>();
+  private FakeMember leader;
+  private FakeMember follower;
   private Ringfence client;
-
-  private String serve(FakeMember... members) throws IOException {
-    var builder = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0));
-    for (FakeMember member : members) {
-      builder.addService(ClusterGrpc.bindService(member)).addService(KvGrpc.bindService(member));
-    }
-    Server server = builder.build().start();
-    servers.add(server);
-    return "127.0.0.1:" + server.getPort();
-  }
 
   @BeforeEach
   void connect() throws Exception {
+    leader = new FakeMember(1);
+    follower = new FakeMember(2);
     Settings settings = Ringfence.builder().environment(Map.of()).timeout(Duration.ofMinutes(1));
-    client = settings.endpoints(serve(leader), serve(follower), serve()).connect();
+    client = settings.endpoints(leader.address(), follower.address()).connect();
   }
 
   @AfterEach
   void close() {
     client.close();
-    servers.forEach(Server::shutdownNow);
+    leader.close();
+    follower.close();
   }
 
-  /** The old leader passes every ping until the client abandons a call, so pings can't help. */
+  private static void until(BooleanSupplier condition) throws InterruptedException {
+    while (!condition.getAsBoolean()) {
+      Thread.sleep(1);
+    }
+  }
+
+  private FutureTask<List<Entry>> read() {
+    var reader = new FutureTask<>(() -> client.kv().list("key"));
+    new Thread(reader).start();
+    return reader;
+  }
+
   @Test
   void slowCallMovesToTheSuccessor() throws Exception {
-    leader.later = new Belief(1, 2, 6);
-    follower.belief = leader.later;
-    follower.proceed.complete(null);
+    leader.readsProceed = leader.checksProceed = new CompletableFuture<>();
+    follower.belief = new Belief(1, 2, 6);
     assertEquals(List.of(), client.kv().list("key"));
     assertEquals(1, follower.reads.get());
   }
 
   @Test
-  void followerNamesSameLeader() throws Exception {
-    slowLeaderKeepsItsCallsAndTheQuestionsEnd(new Belief(1, 1, 5));
+  void slowCallAsksTheOthersBeforeAnySurvey() throws Exception {
+    int surveys;
+    do {
+      Thread.sleep(300);
+      surveys = follower.staleQuestions.get();
+      int checks = follower.checks.get();
+      leader.readsProceed = leader.checksProceed = new CompletableFuture<>();
+      final var reader = read();
+      // A survey would have sent a stale question before its second check.
+      until(() -> follower.checks.get() > checks + 1);
+      leader.checksProceed.complete(null);
+      reader.get();
+    } while (follower.staleQuestions.get() > surveys);
   }
 
   @Test
-  void followerNamesSameLeaderInLaterTerm() throws Exception {
-    slowLeaderKeepsItsCallsAndTheQuestionsEnd(new Belief(1, 1, 6));
-  }
-
-  @Test
-  void followerNamesNoLeader() throws Exception {
-    slowLeaderKeepsItsCallsAndTheQuestionsEnd(new Belief(1, 0, 6));
-  }
-
-  @Test
-  void followerNamesEarlierLeader() throws Exception {
-    slowLeaderKeepsItsCallsAndTheQuestionsEnd(new Belief(1, 3, 4));
-  }
-
-  @Test
-  void followerNamesLeaderOfAnotherCluster() throws Exception {
-    slowLeaderKeepsItsCallsAndTheQuestionsEnd(new Belief(2, 3, 6));
-  }
-
-  private void slowLeaderKeepsItsCallsAndTheQuestionsEnd(Belief ofFollower) throws Exception {
-    follower.belief = ofFollower;
-    long begun = System.nanoTime();
+  void slowLeaderKeepsItsCallsAndTheChecksEnd() throws Exception {
+    leader.readsProceed = new CompletableFuture<>();
     var readers = new ArrayList<FutureTask<List<Entry>>>();
     for (int i = 0; i < CALLS; i++) {
-      readers.add(new FutureTask<>(() -> client.kv().list("key")));
-      new Thread(readers.get(i)).start();
+      readers.add(read());
     }
-    while (leader.reads.get() < CALLS) {
-      Thread.sleep(1);
-    }
-    final long allowed = (Duration.ofNanos(System.nanoTime() - begun).toMillis() + 2000) / 200 + 4;
-    Thread.sleep(5000);
-    leader.proceed.complete(null);
+    until(() -> leader.reads.get() >= CALLS);
+    // Young calls would cause five checks a second. Old ones cause only the pings.
+    int checks;
+    do {
+      checks = leader.checks.get();
+      Thread.sleep(1500);
+    } while (leader.checks.get() > checks + 2);
+    leader.readsProceed.complete(null);
     for (var reader : readers) {
       assertEquals(List.of(), reader.get());
     }
     assertEquals(CALLS, leader.reads.get());
-    // A survey sends a ping with each of its questions.
-    int asked = follower.questions.get() - follower.pings.get();
-    assertTrue(asked <= allowed, "the client asked " + asked + " times, more than " + allowed);
+  }
+
+  @Test
+  void followerNamesSameLeader() throws Exception {
+    assertFalse(checkEndsRoute(new Belief(1, 1, 5)));
+    assertFalse(checkEndsRoute(new Belief(1, 1, 6)));
+  }
+
+  @Test
+  void followerNamesNoLeaderOrAnEarlierOne() throws Exception {
+    assertFalse(checkEndsRoute(new Belief(1, 0, 6)));
+    assertFalse(checkEndsRoute(new Belief(1, 3, 4)));
+  }
+
+  @Test
+  void followerNamesLeaderOfAnotherCluster() throws Exception {
+    assertFalse(checkEndsRoute(new Belief(2, 3, 6)));
+  }
+
+  @Test
+  void followerNamesSuccessor() throws Exception {
+    while (!checkEndsRoute(new Belief(1, 3, 6))) {
+      Thread.sleep(1);
+    }
+  }
+
+  /** Checks the frozen leader beside the client, which is idle and so starts no survey. */
+  private boolean checkEndsRoute(Belief ofFollower) throws InterruptedException {
+    Router router = client.calls.router;
+    Route route = router.route(Limit.until());
+    follower.belief = ofFollower;
+    follower.alwaysPasses = true;
+    leader.checksProceed = new CompletableFuture<>();
+    var term = ResponseHeader.newBuilder().setTerm(leader.belief.term());
+    var chosen = ClusterMembersResponse.newBuilder().setHeader(term).setLeader(1).build();
+    try (var check = new Check(route, chosen, router.linksBeside(route), new Semaphore(0))) {
+      assertFalse(check.passes(route.ending()::isOver));
+    }
+    return route.ending().isOver();
+  }
+
+  @Test
+  void watchesShareHeartbeatsThatReplaceThePings() throws Exception {
+    try (var first = client.watch("first").open();
+        var second = client.watch("second").open()) {
+      until(() -> !leader.listeners.isEmpty());
+      int checks;
+      do {
+        checks = leader.checks.get();
+        for (int beats = 0; beats < 15; beats++) {
+          leader.beat();
+        }
+      } while (leader.checks.get() != checks);
+      until(() -> leader.listeners.size() == 1);
+      // Only the late heartbeat can end the pause of the pings.
+      int beforeSilence = checks;
+      until(() -> leader.checks.get() > beforeSilence);
+      assertEquals(first.poll(Duration.ZERO), second.poll(Duration.ZERO));
+    }
+    while (!leader.listeners.isEmpty()) {
+      leader.beat();
+    }
+  }
+
+  @Test
+  void oldMemberGetsPingsAndNoSeriesOfStreams() throws Exception {
+    leader.isOld = true;
+    long begun = System.nanoTime();
+    try (var changes = client.watch("key").open()) {
+      until(() -> leader.streams.get() > 0);
+      int checks = leader.checks.get();
+      until(() -> leader.checks.get() > checks + 2);
+      assertTrue(changes.poll(Duration.ZERO).isEmpty());
+    }
+    // A survey may choose a new route, which asks at once.
+    long allowed =
+        Duration.ofNanos(System.nanoTime() - begun).toSeconds() / 10 + leader.staleQuestions.get();
+    assertTrue(leader.streams.get() <= allowed + 1, leader.streams + " streams");
   }
 }
