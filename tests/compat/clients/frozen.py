@@ -3,6 +3,7 @@
 import re
 import signal
 import statistics
+import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -13,13 +14,15 @@ from http.client import HTTPConnection
 
 from drivers import Driver, Stage
 from scenarios import rule
-from testbed import PATIENCE_S, Failed, reserve_port, same
+from testbed import PATIENCE_S, Failed, reserve_port, same, until
 from testbed.members import Members
 
 # No client's health check or attempt times out within a second, so neither causes a question.
 SILENCE_S = 0.7
 SILENCES = 8
-# Each silence causes several. An idle client may also refresh its list of members.
+# A younger wait may cause questions because it is slow.
+YOUNG_S = 3
+# Each silence causes one for each follower. An idle client may also refresh its list of members.
 QUESTIONS_MIN = 4
 MEMBER_LISTS = re.compile(
     r'^ringfence_requests_total\{.*method="[^"]*members".* (\d+)$', re.I | re.M
@@ -50,32 +53,66 @@ def release(one: Driver, job: str) -> None:
     same("the lock's error", one.expect(job, "ended"), "")
 
 
-def questions_in_a_silence(one: Driver, metrics_ports: list[int]) -> int:
-    leader = one.members.leader()
+def questions_in_a_silence(
+    members: Members, metrics_ports: list[int], meanwhile: Callable[[], object]
+) -> int:
+    leader = members.leader()
     followers = metrics_ports[:leader] + metrics_ports[leader + 1 :]
     before = questions(followers)
-    with frozen(one.members, leader):
-        one.send("lock", "slow")
+    with frozen(members, leader):
+        meanwhile()
         time.sleep(SILENCE_S)
-        asked = questions(followers) - before
+    # The followers count a fresh read only when it has ended, which takes the leader.
+    for member in members.all:
+        members.until_caught_up(member)
+    return questions(followers) - before
+
+
+def questions_for_a_call(one: Driver, metrics_ports: list[int]) -> int:
+    asked = questions_in_a_silence(one.members, metrics_ports, partial(one.send, "lock", "slow"))
     one.expect("slow", "acquired")
     release(one, "slow")
     return asked
 
 
-@rule(25)
-def frozen_leader(stage: Stage) -> None:
+def begin_with_metrics(stage: Stage) -> tuple[Members, list[int]]:
     members = stage.cluster(3)
     ports = [reserve_port(stage.cleanups) for _ in members.all]
     members.own_flags = [[f"--metrics-listen=127.0.0.1:{port}"] for port in ports]
     members.start()
     stage.connect(members)
+    return members, ports
+
+
+@rule(25)
+def late_heartbeat(stage: Stage) -> None:
+    """A long wait has only the heartbeats to notice a silence that is shorter than a ping's."""
+    members, ports = begin_with_metrics(stage)
+    turn = threading.Lock()
+
+    def asks_both_followers() -> bool:
+        time.sleep(SILENCE_S)
+        return questions_in_a_silence(members, ports, lambda: time.sleep(0.15)) >= 2
+
+    @stage.each
+    def asks(one: Driver) -> None:
+        with turn:
+            one.wait_behind_operator("wait")
+            time.sleep(YOUNG_S)
+            until("the waiter asks the others", asks_both_followers)
+            members.release(one.name("wait"))
+            same("the token", one.expect("wait", "acquired"), one.tokens["wait"])
+            release(one, "wait")
+
+
+@rule(25)
+def frozen_leader(stage: Stage) -> None:
+    members, ports = begin_with_metrics(stage)
     stage.each(lambda one: one.hold("first"))
     stage.each(lambda one: release(one, "first"))
     # The members count all clients' questions together, so the clients take turns.
     asked = {
-        one: sum(questions_in_a_silence(one, ports) for _ in range(SILENCES))
-        for one in stage.drivers
+        one: sum(questions_for_a_call(one, ports) for _ in range(SILENCES)) for one in stage.drivers
     }
 
     @stage.each
