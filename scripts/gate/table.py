@@ -21,6 +21,8 @@ CLIENTS = "scripts/languages clients"
 SAFETY_RULES = "1 2 3 5 6 8 9 10 11 12 15 16"
 # The rules that keep a service working without an operator.
 SERVICE_RULES = "26 27 28 29"
+# The rules that hide one member's death from a program.
+DEATH_RULES = "30 31"
 # These take long, so every run has them only for Rust, on which Python and Node build.
 FAILOVER_RULES = "4 7"
 
@@ -163,7 +165,7 @@ STEPS = [
              "tests/compat/etcd/run --server ringfence --only large"),
     *sampled(real("packages", "compat", "package_tests"), "package_sample"),
     *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
-             f"{CLIENTS} fence election {SAFETY_RULES} {SERVICE_RULES}"
+             f"{CLIENTS} fence election {SAFETY_RULES} {SERVICE_RULES} {DEATH_RULES}"
              f" && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
              f"{CLIENTS} go java lint unit"),
@@ -171,6 +173,7 @@ STEPS = [
     *only_in_all(
         real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc", needs=""),
         real("release", "compat", "scripts/release test"),
+        real("deaths", "compat", "scripts/languages deaths"),
         real("runbooks", "compat", "scripts/manual runbooks"),
     ),
     real("demo", "compat",

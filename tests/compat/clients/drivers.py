@@ -60,6 +60,7 @@ import json
 import queue
 import subprocess
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -88,7 +89,10 @@ class Driver:
         self.client, self.members = client, members
         self.tokens: dict[str, int] = {}
         self.may_exit = False
+        self.sending = threading.Lock()
         self.queues: dict[tuple[str, str], queue.Queue[Any]] = {}
+        # The time of each event, by `time.monotonic`.
+        self.arrivals: dict[tuple[str, str], list[float]] = {}
         self.log = (members.directory / f"{client}.log").open("a", buffering=1)
         self.process = subprocess.Popen(
             command,
@@ -106,6 +110,7 @@ class Driver:
         for line in self.process.stdout:
             self.log.write(line)
             event = json.loads(line)
+            self.arrivals.setdefault((event["id"], event["event"]), []).append(time.monotonic())
             self.events(event["id"], event["event"]).put(event["value"])
 
     def stop(self, failures: dict[str, str]) -> None:
@@ -133,8 +138,9 @@ class Driver:
 
     def send(self, do: str, job: str = "", **fields: object) -> None:
         line = json.dumps({"do": do, "id": job, "name": self.name(job), "ttl": LONG_TTL, **fields})
-        self.log.write(line + "\n")
-        print(line, file=self.process.stdin, flush=True)
+        with self.sending:
+            self.log.write(line + "\n")
+            print(line, file=self.process.stdin, flush=True)
 
     def expect(self, job: str, event: str) -> Any:
         # The driver on etcd's client is meant to fail, so a short wait can do no harm.
@@ -179,6 +185,16 @@ class Driver:
     def put(self, job: str, key: str, value: str = "") -> str:
         self.send("put", job, name=key, value=value)
         return str(self.expect(job, "written"))
+
+    def write(self, job: str, value: str = "") -> str:
+        """Makes a plain write of the job's key."""
+        self.send("write", job, value=value)
+        return str(self.expect(job, "written"))
+
+    def version(self, job: str) -> int:
+        """Returns the version of the job's key, or 0 if it doesn't exist."""
+        found = self.members.api("GET", f"kv?prefix={self.name(job)}")["keys"]
+        return sum(key["version"] for key in found if key["key"] == self.name(job))
 
     def status(self, job: str) -> tuple[str, str]:
         """Unlike `expect`, this also serves a campaign that has ended."""
@@ -248,4 +264,5 @@ class Stage:
         for driver, outcome in outcomes.items():
             if error := outcome.exception():
                 self.failures[driver.client] = f"line {step.__code__.co_firstlineno}: {error!r}"
-                self.drivers.remove(driver)
+                if driver in self.drivers:  # Two steps may run at once.
+                    self.drivers.remove(driver)

@@ -15,6 +15,7 @@ from functools import partial
 
 import builds
 import campaigns  # noqa: F401 (It adds its scenarios.)
+import deaths
 import election
 import fleet
 import frozen
@@ -25,8 +26,10 @@ import logins
 import losses
 import rust_manual
 import settings
+import silence  # noqa: F401 (It adds its scenarios.)
 import storm
 import terms  # noqa: F401 (It adds its scenarios.)
+import writes  # noqa: F401 (It adds its scenarios.)
 from drivers import Stage
 from scenarios import SCENARIOS
 from testbed import Failed, output, same
@@ -34,7 +37,7 @@ from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 # The suite without a number has them all. `fleet` is the trial of the manuals' importers.
-RULES = [*map(str, range(1, 30)), "fleet"]
+RULES = [*map(str, range(1, 32)), "fleet"]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
@@ -43,6 +46,7 @@ FOR_STUBS = re.compile(
 )
 THREE_MEMBERS = re.compile(
     r"4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-|25-"
+    r"|30-|31-dying"
 )
 Tests = dict[str, Callable[[], object]]
 
@@ -168,6 +172,16 @@ def clients(names: list[str]) -> dict[str, str]:
         return results | run(waiting, 2) | beside.result()
 
 
+def survive_deaths(words: list[str]) -> str:
+    numbers = [int(word) for word in words if word.isdecimal()]
+    names = [word for word in words if not word.isdecimal()] or election.CLIENTS
+    if len(numbers) > 1 or set(names) - set(election.CLIENTS):
+        sys.exit(f"Give at most one number, and any of these names: {' '.join(election.CLIENTS)}")
+    survive = partial(deaths.survive, count=numbers[0] if numbers else 100)
+    drivers = {name: builds.DRIVERS[name]() for name in names}
+    return run_one("deaths", partial(play, "deaths", survive, drivers))
+
+
 def bench(stage: Stage, count: int) -> None:
     class_path = f"{builds.java_library()}:{builds.maven_class_path('jetcd')}"
     class_path = builds.javac(class_path, stage.directory, builds.HERE / "java/Versus.java")
@@ -211,6 +225,8 @@ def main() -> None:
             compare = partial(frozen.measure, times=max(int(rest[0]), 1) if rest else 10)
             drivers = {name: builds.DRIVERS[name]() for name in election.CLIENTS}
             results = [run_one("frozen", partial(play, "frozen", compare, drivers))]
+        case ["deaths", *rest]:
+            results = [survive_deaths(rest)]
         case ["logins", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
             rotate = partial(logins.crowd, count=max(int(rest[0]), 5) if rest else 1000)
             drivers = {name: builds.DRIVERS[name]() for name in election.CLIENTS}
