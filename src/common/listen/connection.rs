@@ -17,32 +17,48 @@ use ringfence_tls::{Accepted, subject};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
-    time::{Sleep, sleep},
+    time::{Sleep, sleep, timeout},
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::{
+    IdleTimer, PortKind,
     last_heard::LastHeard,
     limits::{FIRST_BYTE_TIMEOUT, SHORT_SILENCE_MAX, SILENCE_MAX, UNSENT_BYTES_MAX},
     line::Line,
+    seats::Seat,
     turns::Turns,
 };
 
 /// Counts one connection as open until this guard is dropped.
-pub(crate) struct Counted(Arc<AtomicUsize>);
+pub(crate) struct Counted {
+    open: Arc<AtomicUsize>,
+    kind: PortKind,
+    /// `None` on a port that never closes a connection for a new one.
+    seat: Option<Arc<Seat>>,
+}
 
 impl Counted {
-    pub(crate) fn new(open: &Arc<AtomicUsize>) -> Self {
+    pub(crate) fn new(open: &Arc<AtomicUsize>, kind: PortKind, seat: Option<Arc<Seat>>) -> Self {
         open.fetch_add(1, Ordering::Relaxed);
-        CONNECTIONS.add_one();
-        Self(open.clone())
+        if kind != PortKind::Monitoring {
+            CONNECTIONS.add_one();
+        }
+        Self { open: open.clone(), kind, seat }
+    }
+
+    /// Resolves when the port needs this connection's place.
+    pub(crate) fn poll_evicted(&self, context: &Context<'_>) -> Poll<()> {
+        self.seat.as_ref().map_or(Poll::Pending, |seat| seat.poll_evicted(context))
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-        CONNECTIONS.take_one();
+        self.open.fetch_sub(1, Ordering::Relaxed);
+        if self.kind != PortKind::Monitoring {
+            CONNECTIONS.take_one();
+        }
     }
 }
 
@@ -73,6 +89,8 @@ pub struct Connection {
     is_link: bool,
     /// The timeout for the first byte; `None` once that byte has arrived.
     silence: Option<Pin<Box<Sleep>>>,
+    /// The timeout for a connection that carries no bytes, if it has one.
+    idle: Option<IdleTimer>,
     /// Bytes that were read ahead to detect the protocol. The next read returns them first.
     ahead: Vec<u8>,
     /// The time of the last read, tracked only after a caller has asked for it.
@@ -83,23 +101,25 @@ pub struct Connection {
     /// Whether the socket has the short timeout of a connection that holds a lock.
     holds_lock: bool,
     has_written: bool,
-    _counted: Counted,
+    counted: Counted,
 }
 
 impl Connection {
     pub(crate) fn new(wire: Wire, is_link: bool, counted: Counted) -> Self {
         let silence = Some(Box::pin(sleep(FIRST_BYTE_TIMEOUT)));
+        counted.seat.iter().for_each(|seat| seat.is_link.store(is_link, Ordering::Relaxed));
         Self {
             wire,
             is_link,
             silence,
+            idle: counted.kind.idle_max(is_link).map(IdleTimer::new),
             ahead: Vec::new(),
-            last_heard: None,
+            last_heard: counted.seat.as_ref().map(|seat| seat.heard.clone()),
             turns: None,
             line: Line::default(),
             holds_lock: false,
             has_written: false,
-            _counted: counted,
+            counted,
         }
     }
 
@@ -127,10 +147,15 @@ impl Connection {
     }
 
     /// Makes the kernel close the connection if the client acknowledges nothing for this long.
-    pub(crate) fn watch_over(&self, silence: Duration) {
+    pub fn watch_over(&self, silence: Duration) {
         if let Err(error) = ringfence_link::watch_over(self.tcp(), silence) {
             tracing::debug!(%error, "TCP's keepalive can't be set");
         }
+    }
+
+    /// Makes reads and writes fail once no byte has passed, in either direction, for this long.
+    pub fn close_when_idle(&mut self, idle_max: Duration) {
+        self.idle = Some(IdleTimer::new(idle_max));
     }
 
     /// Reads no more in one turn than the turn allows.
@@ -146,7 +171,7 @@ impl Connection {
         while self.ahead.len() < beginning.len() && beginning.starts_with(&self.ahead) {
             let mut next = [0];
             let mut buffer = ReadBuf::new(&mut next);
-            poll_fn(|context| self.poll_wire(context, &mut buffer)).await?;
+            timeout(FIRST_BYTE_TIMEOUT, poll_fn(|context| self.poll_wire(context, &mut buffer))).await??;
             match buffer.filled() {
                 [] => break,
                 read => self.ahead.extend_from_slice(read),
@@ -204,7 +229,20 @@ impl Connection {
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent no data")));
             }
         }
-        read
+        self.unless_given_up(context, read)
+    }
+
+    /// Passes on the result of a read or write. One that has to wait fails if the connection is
+    /// idle or evicted.
+    fn unless_given_up<T>(&mut self, context: &mut Context<'_>, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if result.is_ready() {
+            self.idle.iter_mut().for_each(IdleTimer::restart);
+        } else if self.idle.as_mut().is_some_and(|idle| idle.poll_expired(context).is_ready()) {
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection was idle for too long")));
+        } else if self.counted.poll_evicted(context).is_ready() {
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the port is full")));
+        }
+        result
     }
 }
 
@@ -235,7 +273,8 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.has_written = true;
-        on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes))
+        let written = on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes));
+        self.unless_given_up(context, written)
     }
 
     fn poll_write_vectored(
@@ -248,7 +287,7 @@ impl AsyncWrite for Connection {
         if let Poll::Ready(Ok(1..)) = written {
             self.line.wrote();
         }
-        written
+        self.unless_given_up(context, written)
     }
 
     /// Returns false for a link, because a link writes from a single buffer, and a plain write is
@@ -289,7 +328,8 @@ mod tests {
     async fn the_timeout_is_short_only_while_the_connection_holds_a_lock() {
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
-        let mut connection = Connection::new(Wire::Plain(stream), false, Counted::new(&Arc::default()));
+        let counted = Counted::new(&Arc::default(), PortKind::Clients, None);
+        let mut connection = Connection::new(Wire::Plain(stream), false, counted);
         let mut locks = vec![connection.line.hold_lock(), connection.line.hold_lock()];
         for expected in [SHORT_SILENCE_MAX, SHORT_SILENCE_MAX, SILENCE_MAX] {
             connection.flush().await.unwrap();

@@ -5,6 +5,7 @@
 //! even during its handshake.
 
 use std::{
+    future::poll_fn,
     io,
     net::SocketAddr,
     pin::Pin,
@@ -16,25 +17,30 @@ use std::{
     time::Duration,
 };
 
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use ringfence_link::preface;
 use ringfence_metrics::CONNECTIONS_REFUSED;
 use ringfence_tls::{Accepted, Acceptor};
 use tokio::{
-    net::{TcpListener, ToSocketAddrs},
+    net::{TcpListener, TcpStream, ToSocketAddrs},
     task::JoinSet,
     time::{Instant, Sleep, sleep, timeout},
 };
 
 use crate::{
+    PortKind,
     connection::{Connection, Counted, Wire},
     handshakes::Threads,
-    limits::{ACCEPT_BACKLOG, CONNECTIONS_MAX, FILES_RESERVED, FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT},
+    limits::{ACCEPT_BACKLOG, CONNECTIONS_MAX, FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT},
     open_files,
+    seats::Seats,
 };
 
 /// The pause after `accept` fails. Without it, a persistent error would cause a busy loop.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The pause in which an evicted connection closes, before the port accepts the next one.
+const EVICTION_DELAY: Duration = Duration::from_millis(1);
 
 /// Minimum interval between a port's warnings about connections that it couldn't take.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
@@ -53,8 +59,11 @@ pub async fn bind(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
 /// A listening port, which yields its accepted connections.
 pub struct Incoming {
     listener: TcpListener,
+    kind: PortKind,
     open: Arc<AtomicUsize>,
     most: usize,
+    /// `None` if a full port closes new connections instead of old ones.
+    seats: Option<Seats>,
     rest: Option<Pin<Box<Sleep>>>,
     tls: Option<Acceptor>,
     sorted: bool,
@@ -75,11 +84,15 @@ impl Incoming {
     ///
     /// # Errors
     /// The system's error.
-    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
-        let listener = bind(address).await?;
+    pub async fn bind(address: SocketAddr, kind: PortKind) -> io::Result<Self> {
+        Ok(Self::new(bind(address).await?, kind))
+    }
+
+    /// Takes over an open port.
+    pub fn new(listener: TcpListener, kind: PortKind) -> Self {
         let files = open_files::limit();
-        let most = CONNECTIONS_MAX.min(files.saturating_sub(FILES_RESERVED).max(1));
-        if most < CONNECTIONS_MAX {
+        let most = kind.connections_max(files);
+        if kind == PortKind::Clients && most < CONNECTIONS_MAX {
             FEW_FILES.call_once(|| {
                 tracing::warn!(
                     "the system allows {files} open files, so at most {most} connections are accepted at a time; \
@@ -87,10 +100,12 @@ impl Incoming {
                 );
             });
         }
-        Ok(Self {
+        Self {
             listener,
+            kind,
             open: Arc::default(),
             most,
+            seats: (kind != PortKind::Clients).then(Seats::default),
             rest: None,
             tls: None,
             sorted: false,
@@ -98,7 +113,7 @@ impl Incoming {
             threads: Threads::default(),
             warnings: Warnings::default(),
             reloader: JoinSet::new(),
-        })
+        }
     }
 
     /// Makes this port share its connection count with another port, since both draw on the
@@ -130,6 +145,40 @@ impl Incoming {
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
+
+    /// Keeps a place free on a port that evicts. Returns true until there is one.
+    fn is_making_room(&mut self) -> bool {
+        let most = self.most;
+        let Some(seats) = self.seats.as_ref().filter(|_| self.open.load(Ordering::Relaxed) >= most) else {
+            return false;
+        };
+        if seats.make_room(most)
+            && let Some(skipped) = self.warnings.next()
+        {
+            let port = self.address().map(|address| address.to_string()).unwrap_or_default();
+            tracing::warn!(port, most, skipped, "the quietest connection was closed: too many are open");
+        }
+        true
+    }
+}
+
+impl axum::serve::Listener for Incoming {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, SocketAddr) {
+        loop {
+            if let Some(Ok(connection)) = self.next().await
+                && let Ok(peer) = connection.tcp().peer_addr()
+            {
+                return (connection, peer);
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.address()
+    }
 }
 
 impl Stream for Incoming {
@@ -148,6 +197,10 @@ impl Stream for Incoming {
                 ready!(rest.as_mut().poll(context));
                 self.rest = None;
             }
+            if self.is_making_room() {
+                self.rest = Some(Box::pin(sleep(EVICTION_DELAY)));
+                continue;
+            }
             match ready!(self.listener.poll_accept(context)) {
                 Ok((stream, peer)) => {
                     if self.open.load(Ordering::Relaxed) >= self.most {
@@ -162,23 +215,17 @@ impl Stream for Incoming {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%peer, %error, "TCP_NODELAY can't be set");
                     }
-                    let counted = Counted::new(&self.open);
+                    let seat = self.seats.as_mut().map(Seats::add);
+                    let counted = Counted::new(&self.open, self.kind, seat);
                     let (tls, sorted) = (self.tls.clone(), self.sorted);
                     if tls.is_none() && !sorted {
                         return Poll::Ready(Some(Ok(Connection::new(Wire::Plain(stream), false, counted))));
                     }
                     let shakes_hands = async move {
-                        let (wire, is_link) = match tls {
-                            Some(acceptor) => {
-                                let accepted = acceptor.accept(stream, peer, HANDSHAKE_TIMEOUT).await?;
-                                let is_link = asks_for_link(&accepted);
-                                (Wire::Tls(Box::new(accepted)), is_link)
-                            }
-                            None => {
-                                let begins = timeout(FIRST_BYTE_TIMEOUT, preface::begins(&stream));
-                                let is_link = begins.await.ok()?.ok()?;
-                                (Wire::Plain(stream), is_link)
-                            }
+                        let (wire, is_link) = tokio::select! {
+                            biased;
+                            shaken = shake_hands(stream, peer, tls) => shaken?,
+                            () = poll_fn(|context| counted.poll_evicted(context)) => return None,
                         };
                         Some((wire, is_link, counted))
                     };
@@ -194,6 +241,17 @@ impl Stream for Incoming {
             }
         }
     }
+}
+
+/// Waits for the TLS handshake, or else for the first byte. Also returns whether it is a link.
+async fn shake_hands(stream: TcpStream, peer: SocketAddr, tls: Option<Acceptor>) -> Option<(Wire, bool)> {
+    let Some(acceptor) = tls else {
+        let is_link = timeout(FIRST_BYTE_TIMEOUT, preface::begins(&stream)).await.ok()?.ok()?;
+        return Some((Wire::Plain(stream), is_link));
+    };
+    let accepted = acceptor.accept(stream, peer, HANDSHAKE_TIMEOUT).await?;
+    let is_link = asks_for_link(&accepted);
+    Some((Wire::Tls(Box::new(accepted)), is_link))
 }
 
 /// Throttles a port's warnings.
@@ -222,8 +280,6 @@ fn asks_for_link(accepted: &Accepted) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpStream;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -238,7 +294,7 @@ mod tests {
     /// larger one, so the test stays below that number there.
     #[tokio::test]
     async fn hundreds_of_connections_can_wait_to_be_accepted() {
-        let port = Incoming::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let port = Incoming::bind(([127, 0, 0, 1], 0).into(), PortKind::Clients).await.unwrap();
         let connections = if cfg!(target_os = "macos") { 100 } else { 500 };
         for _ in 0..connections {
             timeout(Duration::from_secs(30), TcpStream::connect(port.address().unwrap())).await.unwrap().unwrap();

@@ -17,6 +17,7 @@ mod gzip;
 mod handshakes;
 #[cfg(not(madsim))]
 pub mod http;
+mod idle;
 #[cfg(not(madsim))]
 mod incoming;
 #[cfg(not(madsim))]
@@ -28,8 +29,14 @@ mod line;
 pub mod messages;
 #[cfg(not(madsim))]
 pub mod open_files;
+#[cfg(not(madsim))]
+mod ports;
+#[cfg(not(madsim))]
+mod seats;
 #[cfg(madsim)]
 mod simulated;
+#[cfg(all(test, not(madsim)))]
+mod tests;
 mod tls;
 #[cfg(not(madsim))]
 mod turns;
@@ -37,10 +44,13 @@ mod turns;
 pub use caller::describe_caller;
 #[cfg(not(madsim))]
 pub use connection::{CertificateName, Connection};
+pub use idle::IdleTimer;
 #[cfg(not(madsim))]
 pub use incoming::{Incoming, bind};
 #[cfg(not(madsim))]
 pub use line::Line;
+#[cfg(not(madsim))]
+pub use ports::PortKind;
 #[cfg(madsim)]
 pub use simulated::{CertificateName, Connection, Incoming};
 #[cfg(not(madsim))]

@@ -26,9 +26,19 @@ pub const CONNECTIONS_MAX: usize = 32_768;
 /// `net.core.somaxconn`.
 pub const ACCEPT_BACKLOG: i32 = 32_768;
 
-/// The number of file descriptors reserved for the log, snapshots and peers, and so unavailable for
-/// clients.
+/// The number of file descriptors reserved for the log, snapshots, peers and monitors, and so
+/// unavailable for clients.
 pub const FILES_RESERVED: usize = 256;
+
+/// Maximum number of connections on the peer port. Each other member opens up to eight.
+pub const PEER_CONNECTIONS_MAX: usize = 1024;
+
+/// Maximum number of connections on a port for health checks and metrics. Each monitor needs one.
+pub const MONITORING_CONNECTIONS_MAX: usize = 256;
+
+/// How long a monitor's connection may be silent. It outlasts Prometheus' default interval of a
+/// minute; a slower monitor connects again.
+pub const MONITORING_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Maximum number of concurrent calls on one connection or link. Further calls wait on a
 /// connection, and are refused on a link.
@@ -102,10 +112,14 @@ pub const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// How long a request's headers may take over HTTP/1.1.
 pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long an HTTP/1.1 connection may idle between requests. It must exceed the idle timeout of
-/// load balancers, or they may send a request on a connection that we are closing. The default idle
-/// timeout is one minute for Amazon's load balancers, and ten minutes for Google's.
+/// How long an HTTP or gRPC connection may idle between requests. It must exceed the idle timeout
+/// of load balancers, or they may send a request on a connection that we are closing. The default
+/// idle timeout is one minute for Amazon's load balancers, and ten minutes for Google's.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
+
+/// How long a client's link may carry no bytes. An open watch reports its progress at least once an
+/// hour, so its link stays even while the client is paused.
+pub const LINK_IDLE_TIMEOUT: Duration = Duration::from_secs(65 * 60);
 
 /// The size of an HTTP/1.1 connection's read and write buffers, which also limits a request's
 /// headers.

@@ -20,7 +20,10 @@ use futures::{
 };
 use parking_lot::Mutex;
 
-use crate::limits::{CALLS_PER_TURN, READ_BYTES_PER_TURN};
+use crate::{
+    IdleTimer,
+    limits::{CALLS_PER_TURN, IDLE_TIMEOUT, READ_BYTES_PER_TURN},
+};
 
 /// The handle that a connection's socket and calls have on its turns. Clones share their state.
 #[derive(Clone, Default)]
@@ -73,6 +76,9 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Turns {
 pub struct Calls {
     open: FuturesUnordered<Call>,
     turns: Turns,
+    idle: Option<IdleTimer>,
+    /// Whether a call was open since the timer last started.
+    was_busy: bool,
 }
 
 impl Calls {
@@ -95,7 +101,21 @@ impl Calls {
     pub fn poll_woken(&mut self, context: &mut Context<'_>) {
         self.open
             .extend(self.turns.0.added.lock().drain(..).map(|answers| Call { answers, turns: self.turns.clone() }));
+        self.was_busy |= !self.open.is_empty();
         while let Poll::Ready(Some(())) = self.open.poll_next_unpin(context) {}
+    }
+
+    /// Returns true, once, when no call has been open for [`IDLE_TIMEOUT`]. Pings aren't calls.
+    pub fn has_become_idle(&mut self, context: &mut Context<'_>) -> bool {
+        if !self.open.is_empty() {
+            return false;
+        }
+        let idle = self.idle.get_or_insert_with(|| IdleTimer::new(IDLE_TIMEOUT));
+        if std::mem::take(&mut self.was_busy) {
+            idle.restart();
+        }
+        self.was_busy = idle.poll_expired(context).is_ready();
+        self.was_busy
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use axum::{Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
 use ringfence_consensus::AlarmKind;
+use ringfence_listen::Incoming;
 use ringfence_metrics::Text;
 use ringfence_proto::{
     problems,
@@ -15,17 +16,17 @@ use ringfence_service::{
     alarms,
     members::Members,
 };
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::task::JoinHandle;
 
 /// Serves the port until the task is aborted.
-pub fn serve(listener: TcpListener, account: AccountSlot) -> JoinHandle<()> {
+pub fn serve(incoming: Incoming, account: AccountSlot) -> JoinHandle<()> {
     let router = Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .with_state(account);
     tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, router).await {
+        if let Err(error) = axum::serve(incoming, router).await {
             tracing::error!(%error, "the metrics listener has stopped");
         }
     })

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::{executor::Executor, scripts::Scripts, sentinel::Sentinel};
 
 /// The configuration keys that begin with `redis_`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The port without TLS.
     pub listen: Option<SocketAddr>,
@@ -23,6 +23,17 @@ pub struct Settings {
     pub tls_listen: Option<SocketAddr>,
     /// Clients may use `FLUSHDB` and `FLUSHALL`.
     pub flush: bool,
+    /// A connection closes after this time without a command; 0 for never. A connection that
+    /// waits in a command or has subscriptions isn't idle.
+    pub idle_ms: u64,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        // Some libraries report an error for a closed connection, so this outlasts their pools'
+        // own idle limits, of up to half an hour.
+        Self { listen: None, tls_listen: None, flush: false, idle_ms: 3_600_000 }
+    }
 }
 
 /// The state that all Redis connections of a member share.

@@ -38,7 +38,8 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
         answer.map(|answer| ongoing.answered(transport::deliver(answer)))
     };
     let callers = backend.callers.clone();
-    let link = move |connection: ringfence_listen::Connection, closing| {
+    let link = move |mut connection: ringfence_listen::Connection, closing| {
+        connection.close_when_idle(ringfence_listen::limits::LINK_IDLE_TIMEOUT);
         let (callers, name) = (callers.clone(), connection.certificate_name());
         let identify = move |token: Option<&str>| callers.identify(token, name.as_ref().map(|name| &*name.0), None);
         transport::links::serve(identify, cluster.clone(), connection, closing)

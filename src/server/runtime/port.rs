@@ -80,7 +80,7 @@ impl Ports {
             Serves::Protocol(serve, _) => self.unserved.push((Incoming::bind(address).await?, serve)),
             #[cfg(not(madsim))]
             Serves::Protocol(serve, tls) => {
-                let mut incoming = Incoming::bind(address).await?;
+                let mut incoming = Incoming::bind(address, ringfence_listen::PortKind::Clients).await?;
                 if let Some((first, _)) = self.unserved.first() {
                     incoming.share_limit(first);
                 }

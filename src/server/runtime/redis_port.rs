@@ -36,6 +36,8 @@ pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing
     let (open, mut all_closed) = tokio::sync::mpsc::channel::<()>(1);
     let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
         if let Ok(connection) = connection {
+            // A subscriber is never idle, so only the kernel can tell that its machine is gone.
+            connection.watch_over(ringfence_listen::limits::SILENCE_MAX);
             let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
             let open = open.clone();
             ringfence_replica::spawn(

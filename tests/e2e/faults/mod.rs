@@ -9,6 +9,7 @@ mod failing_disk;
 mod far_clients;
 mod firewall;
 mod late_requests;
+mod leaks;
 mod lost_disks;
 mod networks;
 mod rolled_back;

@@ -1,6 +1,6 @@
 //! The patterns against real members.
 
-mod gateway;
+pub mod gateway;
 mod gateway_failures;
 mod gateway_rules;
 mod sagas;

@@ -1,6 +1,9 @@
 //! Bad input is refused, and changes nothing.
 
-use ringfence_harness::{TestCluster, wait::within};
+use ringfence_harness::{
+    TestCluster,
+    wait::{until, within},
+};
 
 use super::client::{CLOSED, NIL, Redis, begins, cluster};
 
@@ -56,4 +59,25 @@ async fn a_full_state_refuses_keys_and_still_releases_locks() {
     }
     begins(&redis.ask(&format!("SET more {}", "x".repeat(60_000))).await, "-OOM ");
     assert_eq!(redis.all(["PEXPIRE absent 1", "DEL lock"]).await, [":0", ":1"]);
+}
+
+#[tokio::test]
+async fn an_idle_connection_closes_unless_it_waits_or_subscribes() {
+    let cluster = TestCluster::of(cluster(1).setting("redis_idle_ms", 500)).await;
+    // A busy machine may let the time pass before a connection's first command.
+    let open = async |line: &str| {
+        until("an answer", async || {
+            let mut redis = Redis::open(&cluster, 1).await;
+            if redis.ask(line).await == CLOSED { Err(CLOSED) } else { Ok(redis) }
+        })
+        .await
+    };
+    let mut subscriber = open("SUBSCRIBE news").await;
+    let mut waiter = open("PING\r\nBLPOP jobs 0").await;
+    let mut idle = open("PING").await;
+    assert_eq!(idle.reply().await, CLOSED);
+
+    open("RPUSH jobs first").await;
+    assert!(waiter.reply().await.contains("first"));
+    assert!(subscriber.ask("PING").await.contains("pong"));
 }

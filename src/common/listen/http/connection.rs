@@ -140,8 +140,8 @@ fn settings(turns: Turns) -> http2::Builder<Turns> {
     settings
 }
 
-/// Serves an HTTP/2 connection until it ends. When the server shuts down, open calls are allowed to
-/// finish.
+/// Serves an HTTP/2 connection until it ends. When the server shuts down, or the connection is
+/// idle, calls that are open or on their way may finish.
 pub async fn run<C, F>(
     mut connection: Connection,
     answers: Answers<C>,
@@ -154,6 +154,8 @@ where
 {
     let mut calls = Calls::default();
     connection.read_in(calls.turns());
+    // `hyper` pings a client only after its preface.
+    connection.close_when_idle(IDLE_TIMEOUT);
     let served =
         Arc::new(Served { answers, client: Client::of(&connection), admission: Admission::new(shared, calls.turns()) });
     let service = service_fn(move |request| served.clone().answer(request));
@@ -170,7 +172,9 @@ where
             if let Poll::Ready(ended) = http.as_mut().poll(context) {
                 return Poll::Ready(ended);
             }
-            if !calls.has_new() {
+            if calls.has_become_idle(context) {
+                http.as_mut().graceful_shutdown();
+            } else if !calls.has_new() {
                 return Poll::Pending;
             }
         }

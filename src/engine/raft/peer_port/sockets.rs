@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use futures::{Stream, StreamExt, future};
-use ringfence_listen::{BetweenMembers, Connection, Incoming};
+use ringfence_listen::{BetweenMembers, Connection, Incoming, PortKind};
 use ringfence_proto::peer::peer_server::PeerServer;
 use tokio::task::JoinSet;
 use tonic::transport::{Error, Server};
@@ -21,7 +21,8 @@ pub fn read_tls(settings: &NodeSettings) -> Result<Option<BetweenMembers>, Start
 
 /// Opens the port. Also returns the dialer that calls other members with the same TLS settings.
 pub async fn open(address: SocketAddr, tls: Option<BetweenMembers>) -> Result<(Listener, Dialer), StartError> {
-    let incoming = Incoming::bind(address).await.map_err(|error| StartError::Listen { address, error })?;
+    let incoming =
+        Incoming::bind(address, PortKind::Peers).await.map_err(|error| StartError::Listen { address, error })?;
     let Some(BetweenMembers { acceptor, connector }) = tls else { return Ok((incoming, Dialer::default())) };
     Ok((incoming.with_tls(acceptor.also(ringfence_link::PROTOCOL)), Dialer { tls: Some(connector) }))
 }

@@ -22,7 +22,6 @@ const CONFIG: &[(&str, &str)] = &[
     ("maxmemory-policy", "noeviction"),
     ("notify-keyspace-events", ""),
     ("save", ""),
-    ("timeout", "0"),
 ];
 
 pub fn info(shared: &Shared, wanted: &[Bytes], tls: bool) -> Reply {
@@ -79,12 +78,12 @@ fn describe(command: &Command) -> Reply {
     Reply::Array(fields)
 }
 
-pub fn config(arguments: &[Bytes]) -> Answer {
+pub fn config(shared: &Shared, arguments: &[Bytes]) -> Answer {
     let (b"GET", patterns @ [_, ..]) = (&option(&arguments[0])[..], &arguments[1..]) else {
         return Err(Error::subcommand("CONFIG", &arguments[0]));
     };
     patterns.iter().try_for_each(|pattern| glob::prefix(pattern).map(drop))?;
-    let found =
-        CONFIG.iter().filter(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
-    Ok(Reply::map(found.map(|(name, value)| (*name, Reply::bulk(*value)))))
+    let timeout = ("timeout", Reply::bulk(shared.settings.idle_ms.div_ceil(1000).to_string()));
+    let all = CONFIG.iter().map(|(name, value)| (*name, Reply::bulk(*value))).chain([timeout]);
+    Ok(Reply::map(all.filter(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())))))
 }

@@ -15,6 +15,7 @@ use std::{
     pin::pin,
     sync::{Arc, atomic::Ordering},
     task::Poll,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use futures::{
     future::{BoxFuture, select},
 };
 use ringfence_core::Revision;
+use ringfence_listen::IdleTimer;
 use ringfence_replica::tunable;
 use ringfence_service::{
     Leaving, Patience, Service,
@@ -81,6 +83,8 @@ struct Connection<'a> {
     service: Service,
     /// Resolves when the member loses its quorum.
     leaving: BoxFuture<'static, Leaving>,
+    /// `None` if connections may idle for ever.
+    idle: Option<IdleTimer>,
     /// The client has sent a command that Sentinel clients send.
     may_ping: bool,
     name: Option<Bytes>,
@@ -107,6 +111,7 @@ impl<'a> Connection<'a> {
             id: shared.last_client_id.fetch_add(1, Ordering::Relaxed) + 1,
             first_service: service.clone(),
             leaving: service.leaving(),
+            idle: (shared.settings.idle_ms > 0).then(|| IdleTimer::new(Duration::from_millis(shared.settings.idle_ms))),
             service,
             pipeline: Pipeline::default(),
             may_ping: false,
@@ -164,13 +169,15 @@ impl<'a> Connection<'a> {
     /// Reads the input that has arrived, and puts new messages into the output. With `waits`, it
     /// first waits for either.
     async fn exchange(&mut self, waits: bool) -> Result<(), Closed> {
+        self.idle.iter_mut().for_each(IdleTimer::restart);
         let exchanged = poll_fn(|context| {
             if self.leaving.poll_unpin(context).is_ready() {
                 return Poll::Ready(Err(Closed));
             }
             let messages = self.subscriptions.poll_next(context)?;
             if waits && self.socket.poll_receive(context)?.is_pending() && messages.is_pending() {
-                return Poll::Pending;
+                let idle = self.idle.as_mut().filter(|_| self.subscriptions.is_empty());
+                return idle.map_or(Poll::Pending, |idle| idle.poll_expired(context).map(|()| Err(Closed)));
             }
             Poll::Ready(self.socket.read_ahead(context, PIPELINE_BYTES_MAX).map(|()| messages))
         });
@@ -310,7 +317,7 @@ impl<'a> Connection<'a> {
             Control::Sentinel => Ok(self.shared.sentinel.answer(&arguments, self.tls).await?),
             Control::Info => Ok(describing::info(self.shared, &arguments, self.tls)),
             Control::Command => Ok(describing::command(&arguments)?),
-            Control::Config => Ok(describing::config(&arguments)?),
+            Control::Config => Ok(describing::config(self.shared, &arguments)?),
             Control::Role => Ok(Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())])),
             Control::Cluster => Err(Error::fixed("ERR This instance has cluster support disabled").into()),
         }

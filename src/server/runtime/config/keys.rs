@@ -106,6 +106,7 @@ pub const KEYS: &[Key] = &[
         "Address to listen on for Redis clients with TLS, using the client port's certificate and CAs",
     ),
     key("redis_flush", "BOOL", "Whether Redis clients may delete all their keys with FLUSHDB and FLUSHALL"),
+    key("redis_idle_ms", "MS", "How long a Redis connection may stay without a command or subscription; 0 for ever"),
     key("join", "BOOL", "Wait to be added to a running cluster, instead of founding one"),
     key(
         "members",

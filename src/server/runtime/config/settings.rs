@@ -173,7 +173,9 @@ impl Settings {
         settings.zookeeper = super::zookeeper::read(reader);
         let (listen, tls_listen) = reader.ports("redis_listen", "redis_tls_listen");
         let flush = reader.flag("redis_flush").unwrap_or_default();
-        settings.redis = ringfence_redis::Settings { listen, tls_listen, flush };
+        let idle_ms =
+            reader.number("redis_idle_ms", 0..=86_400_000, " of milliseconds").unwrap_or(settings.redis.idle_ms);
+        settings.redis = ringfence_redis::Settings { listen, tls_listen, flush, idle_ms };
         settings.join = reader.flag("join").unwrap_or(settings.join);
         settings.members = reader.members().unwrap_or_default();
         // If `members` lists this member, its addresses default to the ones in that list.

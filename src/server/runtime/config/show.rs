@@ -124,5 +124,7 @@ impl Settings {
 fn redis(settings: &ringfence_redis::Settings) -> impl Iterator<Item = (&'static str, String)> {
     let ports = [("redis_listen", settings.listen), ("redis_tls_listen", settings.tls_listen)];
     let ports = ports.into_iter().filter_map(|(key, address)| Some((key, format!("\"{}\"", address?))));
-    ports.chain(settings.flush.then(|| ("redis_flush", true.to_string())))
+    let has_own_idle = settings.idle_ms != ringfence_redis::Settings::default().idle_ms;
+    let idle = has_own_idle.then(|| ("redis_idle_ms", settings.idle_ms.to_string()));
+    ports.chain(settings.flush.then(|| ("redis_flush", true.to_string()))).chain(idle)
 }

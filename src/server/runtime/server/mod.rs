@@ -162,9 +162,10 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
             key: "metrics_listen",
             address: settings.metrics_listen,
             serves: Serves::Monitoring(|at, account| {
-                Box::pin(
-                    async move { Ok(ringfence_http::monitoring::serve(ringfence_listen::bind(at).await?, account)) },
-                )
+                Box::pin(async move {
+                    let incoming = ringfence_listen::Incoming::bind(at, ringfence_listen::PortKind::Monitoring).await?;
+                    Ok(ringfence_http::monitoring::serve(incoming, account))
+                })
             }),
         },
     ])

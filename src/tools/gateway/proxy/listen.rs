@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, fmt::Display, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
+use futures::StreamExt as _;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, service::service_fn};
@@ -9,6 +10,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
 };
+use ringfence_listen::{PortKind, limits::FILES_RESERVED, open_files};
 use ringfence_tls::Acceptor;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -43,6 +45,9 @@ pub(crate) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
     // Each connection holds a receiver, so this channel both counts the connections and signals the
     // shutdown.
     let connections = watch::Sender::new(());
+    // Each request also needs a connection to its service.
+    let most = (open_files::limit().saturating_sub(FILES_RESERVED) / 2).clamp(1, CONNECTIONS_MAX);
+    let remedy = if most < CONNECTIONS_MAX { "raise the limit on open files" } else { "run more gateways" };
     let (mut stop, mut quiet_until) = (pin!(stop), Instant::now());
     let mut warn = |problem: &dyn Display| {
         if quiet_until <= Instant::now() {
@@ -64,8 +69,8 @@ pub(crate) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
                 continue;
             }
         };
-        if connections.receiver_count() >= CONNECTIONS_MAX {
-            warn(&format_args!("closed a new connection: the limit is {CONNECTIONS_MAX}; run more gateways"));
+        if connections.receiver_count() >= most {
+            warn(&format_args!("closed a new connection: the limit is {most}; {remedy}"));
             continue;
         }
         let _ = stream.set_nodelay(true);
@@ -81,6 +86,23 @@ pub(crate) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
     drop(listener);
     connections.send_replace(());
     let _ = timeout(grace, connections.closed()).await;
+}
+
+/// Serves health checks and metrics, until the future is dropped.
+pub(crate) async fn serve_monitors(
+    listener: TcpListener,
+    answer: impl Fn(Request<Incoming>) -> Response<Body> + Clone + Send + Sync + 'static,
+) {
+    let mut incoming = ringfence_listen::Incoming::new(listener, PortKind::Monitoring);
+    let serving = watch::Sender::new(());
+    while let Some(Ok(connection)) = incoming.next().await {
+        let answer = answer.clone();
+        tokio::spawn(serve_connection(
+            connection,
+            move |request| std::future::ready(answer(request)),
+            serving.subscribe(),
+        ));
+    }
 }
 
 async fn serve_connection<A: Future<Output = Response<Body>> + Send + 'static>(

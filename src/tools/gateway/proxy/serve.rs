@@ -24,8 +24,8 @@ impl Gateway {
         let GatewayOptions { tls, grace, issuer, .. } = &gateway.options;
         let (proxy, for_admin) = (gateway.clone(), gateway.clone());
         let answer = move |request, peer| proxy.clone().answer(request, peer);
-        let answer_admin = move |request: Request<Incoming>, _| std::future::ready(admin::answer(&request, &for_admin));
-        let admin = admin.map(|admin| listen::serve(admin, None, answer_admin, std::future::pending(), *grace));
+        let answer_admin = move |request: Request<Incoming>| admin::answer(&request, &for_admin);
+        let admin = admin.map(|admin| listen::serve_monitors(admin, answer_admin));
         let keys = gateway.key_url.as_ref().zip(issuer.as_ref()).map(|(url, issuer)| url.follow(issuer));
         let background = join5(
             gateway.follow_routes(warn),

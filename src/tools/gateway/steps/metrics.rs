@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use parking_lot::Mutex;
@@ -76,8 +75,7 @@ impl Metrics {
 
     /// Serves `/metrics` and `/health` until the future is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let answer = move |request, _| std::future::ready(self.answer(&request));
-        listen::serve(listener, None, answer, std::future::pending(), Duration::ZERO).await;
+        listen::serve_monitors(listener, move |request| self.answer(&request)).await;
     }
 
     fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
