@@ -37,6 +37,7 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use ringfence_input::address::is_same_host;
 use ringfence_service::members::Members;
 
 use crate::{
@@ -126,7 +127,7 @@ impl Guard {
 
     fn is_known(&self, host: &str) -> bool {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let same = |name: &str| name.eq_ignore_ascii_case(host.trim_end_matches('.'));
+        let same = |name: &str| is_same_host(name, host);
         bare.parse::<IpAddr>().is_ok()
             || same("localhost")
             || self.0.names.iter().any(|name| same(name))

@@ -6,6 +6,7 @@
 
 use axum::http::HeaderValue;
 use ringfence_consensus::Member;
+use ringfence_input::address::is_same_host;
 
 /// The only path that one member's page may read on another member.
 pub const PULSE_PATH: &str = "/v1/pulse";
@@ -39,8 +40,8 @@ pub fn is_page(origin: &HeaderValue, members: &[Member], names: &[String]) -> bo
     };
     let (host, port) = authority.rsplit_once(':').unwrap_or((authority, if scheme == "https" { "443" } else { "80" }));
     let mut addresses = members.iter().filter_map(|member| member.client_address.rsplit_once(':'));
-    addresses.any(|(own, own_port)| own_port == port && (own.eq_ignore_ascii_case(host) || host == "localhost"))
-        || names.iter().any(|name| name.eq_ignore_ascii_case(host))
+    addresses.any(|(own, own_port)| own_port == port && (is_same_host(own, host) || host == "localhost"))
+        || names.iter().any(|name| is_same_host(name, host))
 }
 
 #[cfg(test)]
