@@ -49,6 +49,8 @@ pub enum Validity {
     Days(u32),
     /// The certificate expired yesterday.
     Expired,
+    /// The certificate is valid from tomorrow, as if this machine's clock were late.
+    Future,
 }
 
 /// A certificate and its key.
@@ -130,6 +132,7 @@ impl Authority {
         (params.not_before, params.not_after) = match validity {
             Validity::Days(days) => span(now - BEFORE, now + DAY * days),
             Validity::Expired => span(now - DAY * 10, now - DAY),
+            Validity::Future => span(now + DAY, now + DAY * 10),
         };
         let pair = KeyPair::generate().map_err(failed)?;
         let signed = params.signed_by(&pair, &self.issuer).map_err(failed)?;

@@ -46,8 +46,10 @@ pub struct KeyFile {
 impl KeyFile {
     /// Reads the file, and then follows it until the result is dropped.
     pub fn open(path: &Path, parser: Parser) -> Result<Arc<Self>, JwtError> {
-        let unusable = |why| JwtError::Keys { file: path.to_owned(), why };
-        let contents = read(path).map_err(unusable)?;
+        let unavailable = |why| JwtError::Unavailable { file: path.to_owned(), why };
+        let contents = read(path).map_err(unavailable)?;
+        let unusable =
+            |why| if contents.is_empty() { unavailable(why) } else { JwtError::Keys { file: path.to_owned(), why } };
         let keys = Keys { keys: parser(&contents).map_err(unusable)?.into(), contents, ..Keys::default() };
         let file = Self { path: path.to_owned(), parser, keys: Arc::new(keys.into()), reading: Mutex::default() };
         let file = Arc::new(file);
@@ -60,7 +62,7 @@ impl KeyFile {
             }
         };
         let started = thread::Builder::new().name("jwt-keys".to_owned()).spawn(follow);
-        started.map(|_| file).map_err(|error| unusable(format!("can't be followed: {error}")))
+        started.map(|_| file).map_err(|error| unavailable(format!("can't be followed: {error}")))
     }
 
     /// Reads the file now. If it is unusable, the previous keys stay in use.

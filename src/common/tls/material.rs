@@ -67,8 +67,7 @@ pub(crate) fn make(group: &Group, contents: &Contents) -> Result<Material, TlsEr
         }
         material.expires = Some(expiry);
         if let (Some(host), Some(roots)) = (&group.member, &material.roots) {
-            verify_as_member(cert, &pair.cert, host, roots, now)
-                .map_err(|why| TlsError::Refused { file: cert.to_string(), why })?;
+            verify_as_member(cert, &pair.cert, host, roots, now)?;
         }
         material.identity = Some(Arc::new(pair));
     }
@@ -198,16 +197,27 @@ fn verify_as_member(
     host: &str,
     roots: &Arc<RootCertStore>,
     now: UnixTime,
-) -> Result<(), String> {
+) -> Result<(), TlsError> {
     let Some((own, between)) = chain.split_first() else { return Ok(()) };
-    let name = server_name(host).ok_or_else(|| format!("can't be for {host:?}, which is not a valid host name"))?;
+    let refused = |why: String| TlsError::Refused { file: source.to_string(), why };
+    let name =
+        server_name(host).ok_or_else(|| refused(format!("can't be for {host:?}, which is not a valid host name")))?;
     let describe = |error: Error| match error {
-        Error::InvalidCertificate(error) => describe_own_problem(&error, source, &Refused::new(own, between, roots)),
-        other => format!("can't be checked: {other}"),
+        // These two are the dates of an intermediate certificate.
+        Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
+            TlsError::Expired { file: source.to_string(), at: date(not_after) }
+        }
+        Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
+            TlsError::TooEarly { file: source.to_string(), at: date(not_before) }
+        }
+        Error::InvalidCertificate(error) => {
+            refused(describe_own_problem(&error, source, &Refused::new(own, between, roots)))
+        }
+        other => refused(format!("can't be checked: {other}")),
     };
-    let verifier = verifiers::of_servers(roots).map_err(|error| error.to_string())?;
+    let verifier = verifiers::of_servers(roots).map_err(|error| refused(error.to_string()))?;
     verifier.verify_server_cert(own, between, &name, &[], now).map_err(describe)?;
-    let verifier = verifiers::of_clients(roots).map_err(|error| error.to_string())?;
+    let verifier = verifiers::of_clients(roots).map_err(|error| refused(error.to_string()))?;
     verifier.verify_client_cert(own, between, now).map_err(describe)?;
     Ok(())
 }

@@ -365,3 +365,18 @@ fn a_client_port_refuses_a_renewal_that_would_lock_its_clients_out() {
     assert!(!adopts(&one, "localhost", peers("node"), foreign));
     assert!(adopts(&one, "localhost", peers("node"), || drop(one.good("node"))));
 }
+
+#[test]
+fn an_intermediate_certificate_outside_its_dates_is_an_error_of_time() {
+    let mut files = files("root");
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    params.distinguished_name.push(DnType::CommonName, "between");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_before = date_time_ymd(3000, 1, 1);
+    let pair = KeyPair::generate().unwrap();
+    let between = params.signed_by(&pair, &files.issuer).unwrap().pem();
+    files.issuer = Issuer::new(params, pair);
+    let group = Group { member: Some("localhost".to_owned()), ..files.good("node") };
+    fs::write(files.path("node.pem"), fs::read_to_string(files.path("node.pem")).unwrap() + &between).unwrap();
+    assert!(matches!(group.check(), Err(crate::TlsError::TooEarly { .. })), "{:?}", group.check());
+}

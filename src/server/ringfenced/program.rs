@@ -60,9 +60,11 @@ pub fn main() -> ExitCode {
     }
     let loaded = match flags::load(&matches, typed::variable) {
         Ok(loaded) => loaded,
-        Err(error) => {
-            return wrong_configuration(&error);
+        Err(error) if error.may_pass() && !matches.get_flag("check-config") => {
+            error.problems().iter().for_each(|problem| complain(&format!("ringfenced: can't start: {problem}")));
+            return ExitCode::from(CANNOT_START);
         }
+        Err(error) => return wrong_configuration(&error),
     };
     if matches.get_flag("check-config") {
         say(loaded.settings.show(&loaded.values).trim_end());

@@ -143,7 +143,7 @@ async fn a_restored_member_starts_with_the_settings_of_its_restore() {
     settings.remove("members").unwrap();
     fs::write(config, settings.to_string()).unwrap();
     let empty = ringfenced(&["--config", path(config)]).await;
-    assert!(empty.status.code() == Some(2) && text(&empty.stderr).contains("members is missing"), "{empty:?}");
+    assert!(empty.status.code() == Some(3) && text(&empty.stderr).contains("members is missing"), "{empty:?}");
     let output = ringfenced(&["restore", path(&file), "--config", path(config)]).await;
     assert!(output.status.success(), "{output:?}");
     new.revive(1).await;

@@ -9,7 +9,10 @@ use std::{
 };
 
 use ringfence_cluster::settings::{HTTP_LISTEN, NodeSettings};
-use ringfence_harness::{TestCluster, binaries, wait::until};
+use ringfence_harness::{
+    TestCluster, binaries,
+    wait::{until, within},
+};
 
 use crate::common::files;
 
@@ -239,4 +242,26 @@ async fn configurations_that_are_wrong() {
     let (code, said) = binaries::run_server(&["--config", config, "--no-such-flag"]).await;
     assert!(code == Some(CONFIGURATION) && said.contains("--no-such-flag"), "{code:?}: {said}");
     assert!(!data.exists(), "the data directory must not be created");
+}
+
+#[tokio::test]
+async fn causes_that_may_pass_have_the_code_that_the_unit_restarts() {
+    let cluster = TestCluster::prepare(TestCluster::steady(1));
+    let config = cluster.node(1).config().to_str().unwrap();
+    let file = cluster.directory().join("secret");
+    let jwt = ["--jwt-issuer", "a", "--jwt-audience", "b", "--jwt-keys"];
+    for (contents, expected) in [(None, REFUSED), (Some(""), REFUSED), (Some("nonsense"), CONFIGURATION)] {
+        contents.iter().for_each(|text| fs::write(&file, text).unwrap());
+        for flags in [&jwt[..], &["--zookeeper-sasl-jaas"]] {
+            let (code, said) =
+                binaries::run_server(&[&["--config", config], flags, &[file.to_str().unwrap()]].concat()).await;
+            assert_eq!(code, Some(expected), "{contents:?}: {said}");
+        }
+    }
+    let mut dev = tokio::process::Command::new(binaries::server());
+    let output = dev.arg("--dev").env("TMPDIR", file.join("not-mounted")).kill_on_drop(true).output();
+    assert_eq!(within("the server to end", output).await.unwrap().status.code(), Some(REFUSED));
+    // Reading this file from its start fails with EIO.
+    #[cfg(target_os = "linux")]
+    refuses(Path::new("/proc/self/mem"), REFUSED, &["can't be read"]).await;
 }

@@ -237,6 +237,8 @@ async fn unusable_certificates_prevent_the_start() {
     Authority::open(&other).unwrap().sign_all(1, &LOCAL_NAMES, Validity::Days(1)).unwrap();
     authority.sign_all(1, &LOCAL_NAMES, Validity::Days(1)).unwrap();
     authority.sign("expired", &LOCAL_NAMES, Use::Node, Validity::Expired).unwrap();
+    authority.sign("early", &LOCAL_NAMES, Use::Node, Validity::Future).unwrap();
+    std::fs::write(certs.join("empty.key"), "").unwrap();
     authority.sign("elsewhere", &["node9.example.org"], Use::Node, Validity::Days(1)).unwrap();
     let ports = ringfence_cluster::ports::reserve(2).unwrap();
     let [client, peer] = [0, 1].map(|index| SocketAddr::from((Ipv4Addr::LOCALHOST, ports[index].number())));
@@ -250,11 +252,8 @@ async fn unusable_certificates_prevent_the_start() {
     let group = |port: &str, cert: &str, key: &str, ca: &str| {
         format!("{port}_tls_cert = {}\n{port}_tls_key = {}\n{port}_tls_ca = {}\n", file(cert), file(key), file(ca))
     };
-    let wrong: [(String, &[&str]); 9] = [
-        (group("peer", "nowhere.pem", "node1.key", "ca.pem"), &["line 6: peer_tls_cert", "nowhere.pem can't be read"]),
-        (group("peer", "node1.pem", "client.key", "ca.pem"), &["line 7: peer_tls_key", "does not belong to"]),
+    let needs_a_person: [(String, &[&str]); 7] = [
         (group("client", "node1.pem", "ca.pem", "ca.pem"), &["line 7: client_tls_key", "PRIVATE KEY"]),
-        (group("client", "expired.pem", "expired.key", "ca.pem"), &["client_tls_cert", "expired at", "renew it"]),
         (group("peer", "elsewhere.pem", "elsewhere.key", "ca.pem"), &["node9.example.org, and not for 127.0.0.1"]),
         (group("peer", "client.pem", "client.key", "ca.pem"), &["peer_tls_cert", "client.pem"]),
         (group("peer", "node1.pem", "node1.key", "../other/ca.pem"), &["not signed by a CA of this group"]),
@@ -263,13 +262,27 @@ async fn unusable_certificates_prevent_the_start() {
             format!("peer_tls_cert = {}\npeer_tls_key = {}\n", file("node1.pem"), file("node1.key")),
             &["peer_tls_ca is missing", "belong together"],
         ),
+        (
+            group("peer", "early.pem", "early.key", "ca.pem") + "heartbeat_ms = 9000\n",
+            &["not valid before", "heartbeat_ms"],
+        ),
     ];
-    for (keys, words) in wrong {
-        std::fs::write(&config, format!("{base}{keys}{founders}")).unwrap();
-        for check in [&["--check-config"][..], &[]] {
-            let (code, said) = binaries::run_server(&[&["--config", &config], check].concat()).await;
-            assert_eq!(code, Some(2), "{said}");
-            words.iter().for_each(|word| assert!(said.contains(word), "{word:?} is not in: {said}"));
+    let may_pass: [(String, &[&str]); 6] = [
+        (group("peer", "nowhere.pem", "node1.key", "ca.pem"), &["line 6: peer_tls_cert", "nowhere.pem can't be read"]),
+        (group("peer", "node1.pem", "empty.key", "ca.pem"), &["line 7: peer_tls_key", "is empty"]),
+        (group("peer", "node1.pem", "client.key", "ca.pem"), &["line 7: peer_tls_key", "does not belong to"]),
+        (group("client", "expired.pem", "expired.key", "ca.pem"), &["client_tls_cert", "expired at", "renew it"]),
+        (group("client", "early.pem", "early.key", "ca.pem"), &["client_tls_cert", "not valid before", "clock"]),
+        (group("peer", "early.pem", "early.key", "ca.pem"), &["peer_tls_cert", "not valid before", "clock"]),
+    ];
+    for (wrong, code_of_start) in [(&needs_a_person[..], 2), (&may_pass, 3)] {
+        for (keys, words) in wrong {
+            std::fs::write(&config, format!("{base}{keys}{founders}")).unwrap();
+            for (check, expected) in [(&["--check-config"][..], 2), (&[], code_of_start)] {
+                let (code, said) = binaries::run_server(&[&["--config", &config], check].concat()).await;
+                assert_eq!(code, Some(expected), "{said}");
+                words.iter().for_each(|word| assert!(said.contains(word), "{word:?} is not in: {said}"));
+            }
         }
     }
     assert!(!directory.path().join("data").exists(), "the data directory must not be created");

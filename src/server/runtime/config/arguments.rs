@@ -51,7 +51,12 @@ pub fn given(
 ) -> Result<Values, ConfigError> {
     if let Some(path) = matches.get_one::<PathBuf>("config") {
         let bytes = ringfence_input::read(path, FILE_BYTES_MAX).map_err(|error| {
-            ConfigError::new(format!("{}: the configuration can't be read: {error}", path.display()))
+            use std::io::ErrorKind::{FileTooLarge, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+            let problem = format!("{}: the configuration can't be read: {error}", path.display());
+            match error.kind() {
+                NotFound | PermissionDenied | IsADirectory | NotADirectory | FileTooLarge => ConfigError::new(problem),
+                _ => ConfigError::passing(problem),
+            }
         })?;
         let text = ringfence_input::text(&bytes);
         values.add_file(path, &text.map_err(|why| ConfigError::new(format!("{} {why}", path.display())))?)?;

@@ -9,12 +9,24 @@ use super::origin::Origin;
 #[error("{}", .problems.join("\n"))]
 pub struct ConfigError {
     problems: Vec<String>,
+    may_pass: bool,
 }
 
 impl ConfigError {
     /// Creates an error with one problem.
     pub fn new(problem: impl Into<String>) -> Self {
-        Self { problems: vec![problem.into()] }
+        Self { problems: vec![problem.into()], may_pass: false }
+    }
+
+    /// Creates an error with one problem that [may pass](Self::may_pass).
+    pub fn passing(problem: impl Into<String>) -> Self {
+        Self { may_pass: true, ..Self::new(problem) }
+    }
+
+    /// Whether every problem may pass without a person: a disk gets mounted, an agent renews a
+    /// certificate, or the clock is set.
+    pub fn may_pass(&self) -> bool {
+        self.may_pass
     }
 
     /// The problems, one sentence each, in the order of the keys.
@@ -27,6 +39,8 @@ impl ConfigError {
 #[derive(Default)]
 pub struct Problems {
     found: Vec<String>,
+    /// How many of them may pass.
+    passing: usize,
 }
 
 impl Problems {
@@ -40,6 +54,11 @@ impl Problems {
         self.found.push(what.into());
     }
 
+    /// Notes that the problem which was just recorded [may pass](ConfigError::may_pass).
+    pub fn last_may_pass(&mut self) {
+        self.passing += 1;
+    }
+
     /// Whether no problem has been recorded.
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
@@ -50,6 +69,7 @@ impl Problems {
     /// # Errors
     /// All recorded problems, if there are any.
     pub fn into_result(self) -> Result<(), ConfigError> {
-        if self.found.is_empty() { Ok(()) } else { Err(ConfigError { problems: self.found }) }
+        let may_pass = self.passing == self.found.len();
+        if self.found.is_empty() { Ok(()) } else { Err(ConfigError { problems: self.found, may_pass }) }
     }
 }

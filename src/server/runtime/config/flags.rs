@@ -33,7 +33,7 @@ Examples:
 Exit codes:
   0  stopped cleanly
   2  the command line or the configuration is wrong
-  3  the server can't start: unusable data directory or port, damaged data, or another member's data
+  3  the server can't start now: unusable data directory, port or certificate, or damaged or foreign data
   4  the server can't go on: the disk failed while it ran";
 
 /// Defines the server's command line.
@@ -98,8 +98,8 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
     if dev {
         if values.get("data_dir").is_none() {
             let directory = DevData::within(&std::env::temp_dir());
-            let directory =
-                directory.map_err(|error| ConfigError::new(format!("can't create a temporary directory: {error}")))?;
+            let directory = directory
+                .map_err(|error| ConfigError::passing(format!("can't create a temporary directory: {error}")))?;
             values.set("data_dir", Value::Word(directory.path().display().to_string()), Origin::Dev);
             temporary = Some(directory);
         }
@@ -126,7 +126,7 @@ fn revision_of_now() -> u64 {
 /// Adds the defaults of `--dev`, which every other source overrides.
 fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
     let peer = free_ports::reserve(([127, 0, 0, 1], 0).into());
-    let peer = peer.map_err(|error| ConfigError::new(format!("no free port for peer_listen: {error}")))?;
+    let peer = peer.map_err(|error| ConfigError::passing(format!("no free port for peer_listen: {error}")))?;
     for (key, word) in [
         ("cluster", "dev".to_owned()),
         ("node_id", "1".to_owned()),

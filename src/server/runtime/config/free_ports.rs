@@ -29,8 +29,9 @@ pub fn choose(values: &mut Values) -> Result<Vec<(&'static str, SocketAddr)>, Co
         let Some((Value::Word(text) | Value::Text(text), _)) = values.get(key) else { continue };
         let text = if text == "localhost:0" { "127.0.0.1:0" } else { text };
         let Some(wanted) = text.parse().ok().filter(|address: &SocketAddr| address.port() == 0) else { continue };
-        let address = reserve(wanted)
-            .map_err(|error| ConfigError::new(format!("{key} is {wanted}, where no port can be opened: {error}")))?;
+        let address = reserve(wanted).map_err(|error| {
+            ConfigError::passing(format!("{key} is {wanted}, where no port can be opened: {error}"))
+        })?;
         values.set(key, Value::Word(address.to_string()), values.origin(key));
         chosen.push((key, address));
     }

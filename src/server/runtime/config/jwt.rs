@@ -33,6 +33,10 @@ pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
 pub fn check(jwt: Option<&JwtSettings>, reader: &mut Reader<'_>) {
     match jwt.map(identity::check) {
         Some(Err(error @ JwtError::Keys { .. })) => reader.bad("jwt_keys", format!("can't be used: {error}")),
+        Some(Err(error @ JwtError::Unavailable { .. })) => {
+            reader.bad("jwt_keys", format!("can't be used: {error}"));
+            reader.problems.last_may_pass();
+        }
         Some(Err(error @ JwtError::Algorithm(_))) => reader.bad("jwt_algorithms", format!("can't be used: {error}")),
         Some(Ok(())) | None => {}
     }

@@ -339,6 +339,8 @@ impl Settings {
             }
             let what = "the list of all founding members, this one included; or set join = true to wait until this member is added";
             reader.missing("members", what);
+            // A restored member's disk may not be mounted yet.
+            reader.problems.last_may_pass();
         } else {
             let ids: Vec<_> = self.members.iter().map(|member| member.id.to_string()).collect();
             let what = format!(

@@ -55,6 +55,20 @@ fn note(port: &str, mut group: Group, reader: &mut Reader<'_>) {
         _ => "ca",
     };
     reader.bad(&format!("{port}_tls_{part}"), format!("can't be used: {error}"));
+    if may_pass(&error) {
+        reader.problems.last_may_pass();
+    }
+}
+
+/// Whether the clock, or an agent that writes and renews the files, may mend this error.
+fn may_pass(error: &TlsError) -> bool {
+    match error {
+        TlsError::Unreadable { .. } | TlsError::Expired { .. } | TlsError::TooEarly { .. } => true,
+        // An agent replaces the certificate and its key one after the other.
+        TlsError::Mismatch { .. } => true,
+        TlsError::Form { file, .. } => std::fs::metadata(file).is_ok_and(|file| file.len() == 0),
+        TlsError::Refused { .. } => false,
+    }
 }
 
 #[cfg(test)]

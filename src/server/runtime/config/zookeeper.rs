@@ -50,9 +50,7 @@ fn logins(reader: &mut Reader<'_>) -> Logins {
         reader.bad("zookeeper_super_digest", format!("must be {DIGEST}"));
     }
     let file = reader.text("zookeeper_sasl_jaas", "the name of a file");
-    let sasl_users = file.and_then(|file| {
-        sasl_users(file).map_err(|why| reader.bad("zookeeper_sasl_jaas", format!("is {file:?}, which {why}"))).ok()
-    });
+    let sasl_users = file.and_then(|file| sasl_users(reader, file));
     let sasl_superusers = names(reader, "zookeeper_sasl_superusers");
     let is_unknown = |name: &&String| sasl_users.as_ref().map_or(file.is_none(), |users| !users.has(name));
     if let Some(name) = sasl_superusers.iter().find(is_unknown) {
@@ -65,10 +63,19 @@ fn logins(reader: &mut Reader<'_>) -> Logins {
     Logins { super_digest, sasl_superusers, x509_superuser, sasl_users, ensemble_names }
 }
 
-fn sasl_users(file: &str) -> Result<SaslUsers, String> {
-    let bytes =
-        ringfence_input::read(Path::new(file), JAAS_BYTES_MAX).map_err(|why| format!("can't be read: {why}"))?;
-    SaslUsers::from_jaas(file, &ringfence_input::text(&bytes).map_err(|why| format!("isn't text: {why}"))?)
+fn sasl_users(reader: &mut Reader<'_>, file: &str) -> Option<SaslUsers> {
+    let bytes = ringfence_input::read(Path::new(file), JAAS_BYTES_MAX);
+    let is_absent = bytes.as_ref().map_or(true, Vec::is_empty);
+    let users = bytes.map_err(|why| format!("can't be read: {why}")).and_then(|bytes| {
+        SaslUsers::from_jaas(file, &ringfence_input::text(&bytes).map_err(|why| format!("isn't text: {why}"))?)
+    });
+    if let Err(why) = &users {
+        reader.bad("zookeeper_sasl_jaas", format!("is {file:?}, which {why}"));
+        if is_absent {
+            reader.problems.last_may_pass();
+        }
+    }
+    users.ok()
 }
 
 fn names(reader: &mut Reader<'_>, key: &str) -> Vec<String> {
