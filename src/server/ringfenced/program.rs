@@ -11,7 +11,7 @@ use ringfence_input::typed;
 use ringfence_listen::open_files;
 use ringfence_machine::threads;
 use ringfence_raft::{
-    Ending, Stop,
+    Ending, Stop, check,
     free_space::{enough, free_bytes, lacks_inodes},
     reclaim,
 };
@@ -44,6 +44,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const ECHO_TIME: Duration = Duration::from_millis(500);
 /// How often the server checks whether a full disk has space again.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Follows the advice for a damaged disk.
+const IN_KUBERNETES: &str =
+    ". In Kubernetes, an empty directory means a new volume: see Damaged volumes in kubernetes.md";
 
 pub fn main() -> ExitCode {
     ringfence_metrics::build_info::set_commit(ringfence_version::COMMIT);
@@ -324,6 +327,9 @@ fn is_echo(first: &str, next: &str, after: Duration) -> bool {
 
 /// Reports why the program exits, in the log format and regardless of the log level.
 fn report_error(settings: &Settings, message: &str) {
+    // Nobody can move a directory in a pod that keeps crashing.
+    let needs_volume = message.contains(check::REPLACE) && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+    let message = [message, if needs_volume { IN_KUBERNETES } else { "" }].concat();
     match settings.log_format {
         LogFormat::Text => complain(&format!("ringfenced: {message}")),
         LogFormat::Json => tracing::error!("{message}"),

@@ -72,7 +72,9 @@ fn words(problem: Problem) -> String {
         Problem::SlowLink { to } => {
             format!("node {to} answers slowly. Keep the election timeouts above that round trip")
         }
-        Problem::Down(why) => format!("{why}. Start it, or check the network to it"),
+        Problem::Down(why) => {
+            format!("{why}. Start it, or check the network to it. If it keeps stopping, its log says why")
+        }
         Problem::DiskEmpty => "its disk is empty".to_owned(),
         Problem::Recovering(why) => format!("recovering: {why}"),
         Problem::DiskFull { free_bytes } => {
