@@ -80,9 +80,9 @@ spec:
   replicas: 3
   # The first pod can't become ready alone.
   podManagementPolicy: Parallel
-  # A new pod has a new address, and name caches keep the former one for up to 30 s. A roll stops
-  # the next member only when all can reach this one again.
-  minReadySeconds: 35
+  # The pods wait by themselves; see startupProbe. Kubernetes before 1.34 ignores this field, and
+  # from 1.37 on it deletes all outdated pods at once that have been ready for less than its time.
+  minReadySeconds: 0
   selector:
     matchLabels: {app: ringfence}
   template:
@@ -90,7 +90,7 @@ spec:
       labels: {app: ringfence}
     spec:
       # Covers the pause before the stop, and the server's own 5 s.
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 65
       # Kubernetes would add variables such as RINGFENCE_PORT, which look like settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -112,6 +112,8 @@ spec:
         - name: ringfenced
           image: "ringfence"
           imagePullPolicy: IfNotPresent
+          # `kubectl describe` then shows why the container has failed.
+          terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -176,8 +178,16 @@ spec:
               done 2>/dev/null </proc/net/if_inet6 || true
               exec ringfenced
           lifecycle:
-            # Meanwhile all nodes learn that no new connections go here.
-            preStop: {exec: {command: [sleep, "5"]}}
+            # In 5 s all nodes learn that no new connections go here. Pods that started together
+            # haven't waited for the name caches, so a young pod does that now.
+            preStop:
+              exec:
+                command:
+                  - /bin/sh
+                  - -c
+                  - |
+                    left=$(($(stat -c %Y /tmp/started) + 35 - $(date +%s)))
+                    sleep $((left > 5 ? left : 5))
           env: &settings
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: RINGFENCE_CLUSTER, value: "ringfence.$(NAMESPACE)"}
@@ -196,6 +206,21 @@ spec:
             - {name: client, containerPort: 7601}
             - {name: peer, containerPort: 7611}
             - {name: http, containerPort: 7621}
+          # A new pod has a new address, and name caches keep the former one for up to 30 s. So beside
+          # ready members it stays unready that long, which holds a roll and the next eviction back.
+          # Without them clients are waiting, so it doesn't.
+          startupProbe:
+            exec:
+              command:
+                - /bin/bash
+                - -c
+                - |
+                  [ ! -e /tmp/waited ] || exit 0
+                  touch /tmp/started
+                  if timeout 5 bash -c ': <>/dev/tcp/ringfence/7601'; then sleep 35; fi
+                  touch /tmp/waited
+            periodSeconds: 1
+            timeoutSeconds: 95
           # A roll goes on once this member can serve. There is no livenessProbe: a member that can't
           # go on exits by itself, and one that waits for a leader or for disk space must keep running.
           readinessProbe:
@@ -218,6 +243,8 @@ spec:
         - name: restore
           image: "ringfence"
           imagePullPolicy: IfNotPresent
+          # `kubectl describe` then shows why the container has failed.
+          terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

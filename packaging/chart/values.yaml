@@ -16,8 +16,8 @@ shrink: false
 restore: false
 # Lets the upgrade to this Helm revision go ahead although members aren't ready. The refusal names it.
 forceRevision: 0
-# A roll waits this long after each pod is ready. Keep it above the time for which your DNS caches
-# a pod's address, which is 30 s on most clusters.
+# A pod that starts beside ready members stays unready for this long, so that a roll waits. Keep it
+# above the time for which your DNS caches a pod's address, which is 30 s on most clusters.
 minReadySeconds: 35
 # Stores the chart's addresses in each member's data before it starts. See "Upgrading".
 readdress: false
@@ -25,6 +25,8 @@ readdress: false
 # By default, the name under which the released image loads: localhost/ringfence:VERSION.
 image: ""
 imagePullPolicy: IfNotPresent
+# Before an upgrade to another image, a job must run that image within this time. 0 skips the job.
+imageCheckSeconds: 60
 # Names of Secrets, such as [regcred].
 imagePullSecrets: []
 

@@ -3,9 +3,16 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
+{{- define "ringfence.imageName" -}}
+{{ .Values.image | default (print "localhost/ringfence:" .Chart.AppVersion) }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
 {{- define "ringfence.image" -}}
-image: {{ .Values.image | default (print "localhost/ringfence:" .Chart.AppVersion) | quote }}
+image: {{ include "ringfence.imageName" . | quote }}
 imagePullPolicy: {{ .Values.imagePullPolicy }}
+# `kubectl describe` then shows why the container has failed.
+terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -108,10 +115,14 @@ the peer addresses, and a member doesn't start unless its certificate names its 
 {{- mergeOverwrite $resources (.Values.jobResources | default dict) | toJson }}
 {{- end }}
 
-{{/* The pod of a job that runs `ringfence`. Takes `root`, `script`, and optionally `claim`. */}}
+{{/*
+The pod of a job. Takes `root`, `script`, and optionally `claim`. A job that never calls the client
+port sets `lacksSecrets`, so that a missing Secret can't hold it up.
+*/}}
 {{- define "ringfence.job" -}}
 {{- $values := .root.Values }}
-{{- $secrets := dict "client" $values.tls.clientSecret "job" $values.tls.jobSecret "admin" $values.roles.adminSecret -}}
+{{- $secrets := dict "client" $values.tls.clientSecret "job" $values.tls.jobSecret "admin" $values.roles.adminSecret }}
+{{- if .lacksSecrets }}{{ $secrets = dict }}{{ end -}}
 restartPolicy: Never
 {{ include "ringfence.pod" .root }}
 containers:
@@ -128,7 +139,7 @@ containers:
       {{- if $secrets.admin }}
       - {name: ADMIN, value: {{ quote $values.roles.admin }}}
       {{- end }}
-      {{- with include "ringfence.clientTls" .root }}{{ trim . | nindent 6 }}{{ end }}
+      {{- if $secrets.client }}{{ include "ringfence.clientTls" .root | trim | nindent 6 }}{{ end }}
     resources: {{ include "ringfence.jobResources" .root }}
     volumeMounts:
       - {name: tmp, mountPath: /tmp}

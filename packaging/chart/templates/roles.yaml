@@ -2,7 +2,8 @@
 ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence/admin/password
 {{- end }}
 {{- /* During a restore no member serves yet, and the backup brings its own roles. */}}
-{{- if and .Values.roles.adminSecret (not .Values.restore) -}}
+{{- if and .Values.roles.adminSecret (not .Values.restore) }}
+{{- $pod := include "ringfence.job" (dict "root" . "script" (include "ringfence.rolesScript" .)) -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -10,14 +11,18 @@ metadata:
   # Helm would wait for a hook, and no member serves until the operator has replaced the pods.
   name: {{ include "ringfence.name" . }}-roles-{{ .Release.Revision }}
   {{- else }}
-  name: {{ include "ringfence.name" . }}-roles
+  name: {{ include "ringfence.hookName" (list . "roles" $pod) }}
   annotations:
     # It changes nothing once roles are on.
     helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   {{- end }}
 spec:
+  {{- if not (include "ringfence.runsHooks" .) }}
+  # Nothing else deletes the jobs of earlier applies.
+  ttlSecondsAfterFinished: 86400
+  {{- end }}
   template:
     spec:
-      {{- include "ringfence.job" (dict "root" . "script" (include "ringfence.rolesScript" .)) | nindent 6 }}
+      {{- $pod | nindent 6 }}
 {{- end }}

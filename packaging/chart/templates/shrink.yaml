@@ -13,12 +13,13 @@ done
 {{- /* `helm template` can't tell whether pods will go. */}}
 {{- $pods_may_go := or (gt (int $replicas) 3) (not (include "ringfence.installedCluster" .)) }}
 {{- $may_connect := or .Values.tls.jobSecret (not .Values.tls.requireClientCertificates) }}
-{{- if and .Values.shrink (eq (int .Values.members) 3) (not .Values.restore) $pods_may_go $may_connect -}}
+{{- if and .Values.shrink (eq (int .Values.members) 3) (not .Values.restore) $pods_may_go $may_connect }}
+{{- $pod := include "ringfence.job" (dict "root" . "script" (include "ringfence.shrinkScript" .)) -}}
 # If members 4 and 5 still voted, the roll after a shrink would leave two of five.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-shrink
+  name: {{ include "ringfence.hookName" (list . "shrink" $pod) }}
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -27,5 +28,5 @@ spec:
   backoffLimit: 0
   template:
     spec:
-      {{- include "ringfence.job" (dict "root" . "script" (include "ringfence.shrinkScript" .)) | nindent 6 }}
+      {{- $pod | nindent 6 }}
 {{- end }}

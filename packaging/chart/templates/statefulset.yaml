@@ -5,8 +5,6 @@
 {{- $ports := include "ringfence.ports" . | fromJson }}
 {{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
 {{- $pause := kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int }}
-{{- /* Before 1.34, Kubernetes ignores minReadySeconds for parallel pods. There a member waits itself. */}}
-{{- $ownPause := semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version | ternary $pause 0 }}
 {{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -17,9 +15,9 @@ spec:
   replicas: {{ .Values.members }}
   # The first pod can't become ready alone.
   podManagementPolicy: Parallel
-  # A new pod has a new address, and name caches keep the former one for up to 30 s. A roll stops
-  # the next member only when all can reach this one again.
-  minReadySeconds: {{ $pause }}
+  # The pods wait by themselves; see startupProbe. Kubernetes before 1.34 ignores this field, and
+  # from 1.37 on it deletes all outdated pods at once that have been ready for less than its time.
+  minReadySeconds: 0
   selector:
     matchLabels: {app: {{ $name }}}
   template:
@@ -30,7 +28,7 @@ spec:
       {{- end }}
     spec:
       # Covers the pause before the stop, and the server's own 5 s.
-      terminationGracePeriodSeconds: {{ add 30 $ownPause }}
+      terminationGracePeriodSeconds: {{ add 30 $pause }}
       {{- include "ringfence.pod" . | nindent 6 }}
       {{- if .Values.oneMemberPerNode }}
       affinity:
@@ -77,8 +75,16 @@ spec:
               {{- end }}
               exec ringfenced
           lifecycle:
-            # Meanwhile all nodes learn that no new connections go here.
-            preStop: {exec: {command: [sleep, "{{ max 5 $ownPause }}"]}}
+            # In 5 s all nodes learn that no new connections go here. Pods that started together
+            # haven't waited for the name caches, so a young pod does that now.
+            preStop:
+              exec:
+                command:
+                  - /bin/sh
+                  - -c
+                  - |
+                    left=$(($(stat -c %Y /tmp/started) + {{ $pause }} - $(date +%s)))
+                    sleep $((left > 5 ? left : 5))
           env: &settings
             {{- include "ringfence.clusterVariables" . | nindent 12 }}
             # With "true", the first pod waits for a backup while its data directory is empty.
@@ -114,6 +120,21 @@ spec:
             {{- range $protocol, $port := $ports }}
             - {name: {{ $protocol }}, containerPort: {{ $port }}}
             {{- end }}
+          # A new pod has a new address, and name caches keep the former one for up to 30 s. So beside
+          # ready members it stays unready that long, which holds a roll and the next eviction back.
+          # Without them clients are waiting, so it doesn't.
+          startupProbe:
+            exec:
+              command:
+                - /bin/bash
+                - -c
+                - |
+                  [ ! -e /tmp/waited ] || exit 0
+                  touch /tmp/started
+                  if timeout 5 bash -c ': <>/dev/tcp/{{ $name }}/7601'; then sleep {{ $pause }}; fi
+                  touch /tmp/waited
+            periodSeconds: 1
+            timeoutSeconds: {{ add 60 $pause }}
           # A roll goes on once this member can serve. There is no livenessProbe: a member that can't
           # go on exits by itself, and one that waits for a leader or for disk space must keep running.
           readinessProbe:

@@ -44,12 +44,20 @@ eventually() {
     done
 }
 
-outage=forbidden
 ttl=20s
-# A trial calls this before it starts the witness, if the manual announces an outage. Then writes
-# may fail, and the lock must outlast a slow machine.
+# A trial with an outage calls this before it starts the witness.
 # shellcheck disable=SC2034
-expect_outage() { outage=announced ttl=20m; }
+use_long_ttl() { ttl=20m; }
+
+failures() { witness_log | grep -c ^failed || true; }
+
+# Writes may fail only between these two, which enclose a step whose outage the manual announces.
+excused=0
+outage_begins() { same "the failed writes" "$(failures)" "$excused"; }
+outage_ends() {
+    await_write
+    excused=$(failures)
+}
 
 acknowledged() { witness_log | sed -n 's/^acknowledged //p'; }
 
@@ -71,7 +79,7 @@ check_witness() {
     eventually prints "the witness has ended" witness_log
     witness_log >witness.log
     grep -qx "the lock ended with exit code 0" witness.log || fail "the witness lost its lock"
-    [[ $outage == announced ]] || ! grep -q ^failed witness.log || fail "a write failed"
+    same "the failed writes" "$(failures)" "$excused"
     [[ -e must-survive ]] || remember_writes
     if grep -vxFf witness.log must-survive; then fail "these acknowledged writes are lost"; fi
     echo "the lock held; $(grep -c ^acknowledged witness.log) writes succeeded," \

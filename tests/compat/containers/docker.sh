@@ -14,13 +14,15 @@ image() {
     refuses /tmp docker run --rm --read-only "$IMAGE" --dev
 
     step "a member keeps its data in a volume"
-    expect_outage
+    use_long_ttl
     server=$(docker run --detach --read-only -p 127.0.0.1:7601:7601 \
         --env RINGFENCE_DATA_DIR=/var/lib/ringfence/data "$IMAGE" --dev --client-listen 0.0.0.0:7601)
     eventually is_healthy "$server"
     start_witness host 127.0.0.1:7601
+    outage_begins
     docker kill "$server"
     docker start "$server"
+    outage_ends
 }
 
 compose() {
@@ -37,20 +39,25 @@ compose() {
 compose-outages() {
     docker load --input ringfence-*-image-*.tar.gz
     follow compose
-    expect_outage
+    use_long_ttl
     start_witness host 127.0.0.1:7601,7602,7603
+    # A write that the killed member had begun may fail.
+    outage_begins
     docker compose kill node2
-    await_write
+    outage_ends
+    outage_begins
     quote compose "compose down"
     follow compose
-    await_write
+    outage_ends
 
     step "restore"
     remember_writes
     docker compose exec node1 ringfence backup /tmp/today.backup
     docker compose exec -T node1 cat /tmp/today.backup >today.backup
+    outage_begins
     docker compose down --volumes
     sed -i 's/RINGFENCE_CLUSTER: compose/&-2/' "$COMPOSE_FILE"
     docker compose run --rm -T node1 restore - <today.backup
     follow compose
+    outage_ends
 }

@@ -59,6 +59,23 @@ is_replaced() { [[ $(uid "pod/$1" 2>/dev/null) != "$2" ]] && is_ready "$1"; }
 volumes() { kubectl get pvc --selector "app=$name" --output 'jsonpath={.items[*].spec.volumeName}'; }
 objects() { kubectl get statefulsets,services,cronjobs,pdb,networkpolicies,pvc --output name; }
 
+# Notes how many members' pods are ready and not being deleted, until the trial ends.
+count_ready_pods() {
+    local each='{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp}{"\n"}'
+    while sleep 2 && pods=$(kubectl get pods --selector "app=$name" --output "jsonpath={range .items[*]}$each{end}"); do
+        grep -cx True <<<"$pods" || true
+    done >ready-pods &
+}
+fewest_ready_pods() { sort -n ready-pods | sed -n 1p; }
+
+# damage_and_replace POD: zeroes the beginning of its log. Leaves the old pod's id in `before`.
+damage_and_replace() {
+    # shellcheck disable=SC2034
+    before=$(uid "pod/$1")
+    kubectl exec "$1" -c ringfenced -- dd if=/dev/zero of=/var/lib/ringfence/data/log/db bs=4096 count=2 conv=notrunc
+    kubectl delete pod "$1" --wait=false
+}
+
 evict() {
     kubectl create --raw "/api/v1/namespaces/$NAMESPACE/pods/$1/eviction" -f - \
         <<<"{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"$1\"}}"

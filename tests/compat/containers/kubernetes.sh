@@ -75,18 +75,24 @@ restore-and-reinstall() {
     use_backups
     follow kubernetes
     add_user
-    expect_outage
+    use_long_ttl
     start_witness
     remember_writes
     back_up "ringfence.$NAMESPACE"
     old_id=$(status cluster_id)
 
-    follow restoring
+    follow restoring 1
+    outage_begins
+    follow restoring 2 3
+    outage_ends
+    follow restoring 4
     has_voters 3
     [[ $(status cluster_id) != "$old_id" ]] || fail "the restored cluster has the old name"
     await_write
     before="$(status cluster_id) $(volumes)"
+    outage_begins
     follow reinstalling
+    outage_ends
     same "the cluster and its volumes" "$(status cluster_id) $(volumes)" "$before"
     roles_are_on
 }
@@ -120,7 +126,7 @@ manifest() {
     quote without-helm "kubectl apply"
     await_members
     kubectl logs ringfence-0 -c ringfenced | grep -F "\"ringfence.$NAMESPACE\""
-    expect_outage
+    use_long_ttl
     start_witness
     quote without-helm "kubectl scale"
     for id in 4 5; do
@@ -139,11 +145,100 @@ manifest() {
             /name: RINGFENCE_CLUSTER,/s/value: .*/value: restored}/" cluster/kubernetes/ringfence.yaml
         kubectl apply -f cluster/kubernetes/ringfence.yaml
     }
+    outage_begins
     follow restoring 2 3
+    outage_ends
+    follow restoring 4
     await_members
     before=$(status cluster_id)
     follow without-helm
     same "the cluster" "$(status cluster_id)" "$before"
+}
+
+# The changes come as soon as Helm and kubectl call the pods ready.
+early-upgrade() {
+    follow kubernetes
+    count_ready_pods
+    start_witness
+    before=$(uid pod/ringfence-0)
+    upgrade --set podAnnotations.roll=1 --wait
+    is_replaced ringfence-0 "$before" || fail "Helm returned before the end of the roll"
+    quote files-for-settings "rollout restart"
+    await_members
+    same "the fewest ready pods" "$(fewest_ready_pods)" 2
+}
+
+rollback() {
+    follow kubernetes
+    start_witness
+    follow resizing 1
+    await_members 5
+    refuses "Member 4 is still in the cluster" helm rollback ringfence 1
+    same "the pods" "$(kubectl get statefulset ringfence -o 'jsonpath={.spec.replicas}')" 5
+    quote rolling-back "no-hooks"
+    upgrade
+
+    admin cluster remove 5
+    admin cluster remove 4
+    follow rolling-back
+    await_members 3
+}
+
+# The last pod crashes on a wrong setting, and a rollback is the repair.
+failed-upgrades() {
+    follow kubernetes
+    start_witness
+    before=$(uid pod/ringfence-2)
+    refuses "pull-and-run-the-new-image" upgrade --wait \
+        --set image=localhost/ringfence:wrong,imagePullPolicy=Never,imageCheckSeconds=20
+    same "the last pod" "$(uid pod/ringfence-2)" "$before"
+    {
+        quote upgrading "get events"
+    } | grep -F localhost/ringfence:wrong
+
+    upgrade --set settings.threads=many
+    eventually prints 'threads is "many"' kubectl describe pod ringfence-2
+    follow rolling-back
+    await_members
+}
+
+apply-again() {
+    follow roles
+    use_roles
+    render() { command helm template ringfence "$1" --values small.yaml --set "image=$2"; }
+    render "$CHART" "$LAST_IMAGE" | kubectl apply -f -
+    await_members
+    eventually roles_are_on
+    add_user
+    start_witness
+    for _ in 1 2; do render "$CHART" "$IMAGE" | kubectl apply -f -; done
+    kubectl wait --for=condition=Complete --timeout=10m jobs --all
+    await_members
+    same "the images" "$(kubectl get pods -l app=ringfence -o 'jsonpath={..containers[*].image}')" \
+        "$IMAGE $IMAGE $IMAGE"
+}
+
+damaged-volume() {
+    follow kubernetes
+    start_witness
+    old_volumes=$(volumes)
+    damage_and_replace ringfence-1
+    eventually is_replaced ringfence-1 "$before"
+    same "the volumes" "$(volumes)" "$old_volumes"
+    {
+        quote damaged-volumes "finding.txt"
+    } | grep -F log/db
+
+    step "a second repair within a day is refused"
+    damage_and_replace ringfence-1
+    eventually prints 'Damaged volumes' kubectl describe pod ringfence-1
+    {
+        quote damaged-volumes "describe pod"
+    } | grep -F "within a day"
+    before=$(uid pod/ringfence-1)
+    follow backups
+    eventually is_replaced ringfence-1 "$before"
+    await_members
 }
 
 lost-pods() {
@@ -161,8 +256,6 @@ lost-pods() {
     eventually evict ringfence-2
     refuses "disruption budget" evict ringfence-0
     eventually is_replaced ringfence-2 "$before"
-    # The manual asks for this pause after an eviction.
-    sleep 35
 
     step "delete a volume"
     before=$(uid pod/ringfence-1)
@@ -178,11 +271,13 @@ volumes-of-last-release() {
     follow kubernetes 2
     use_backups
     helm install ringfence "$LAST_CHART" --set "image=$LAST_IMAGE,cluster=kubernetes" --wait
-    expect_outage
+    use_long_ttl
     start_witness
+    outage_begins
     helm uninstall ringfence --cascade foreground --wait
     kubectl delete pvc data-ringfence-2
     follow kubernetes 1
+    outage_ends
     await_members
     same "the cluster" "$(status cluster_id ringfence-2)" "$former_id"
     kubectl get pods
@@ -191,20 +286,22 @@ volumes-of-last-release() {
 
 secrets() {
     follow kubernetes
-    expect_outage
+    use_long_ttl
     start_witness
     follow tls
     before=$(uid pod/ringfence-0)
     upgrade --set tls.peerSecret=ringfence-tls
+    outage_begins
     quote tls "delete pods"
     eventually is_replaced ringfence-0 "$before"
     await_members
+    outage_ends
 
     echo 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="b"; };' >jaas.conf
     openssl genpkey -algorithm ed25519 | openssl pkey -pubout -out issuer.pem
     follow files-for-settings
     append_yaml files-for-settings 1 logins.yaml
-    upgrade --values logins.yaml --set minReadySeconds=0 --wait
+    upgrade --values logins.yaml --wait
     quote files-for-settings "rollout restart"
     quote upgrading "rollout status"
     await_members

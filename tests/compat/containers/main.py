@@ -21,7 +21,7 @@ from testbed.manual import Scenario, fill, read_sections
 
 HERE = Path(__file__).resolve().parent
 # In the prose, a command that names none of our objects is only mentioned.
-COMMAND = r"(?:kubectl|helm) [^`]*ringfence[^`]*|(?:admin|upgrade|docker) [^`]+"
+COMMAND = r"(?:kubectl|helm) [^`]*ringfence[^`]*|(?:admin|upgrade|docker|kubectl get) [^`]+"
 # This trial has the default timeouts, which members miss if other trials take their processors.
 ALONE = "ten-rolls"
 # Ten rolls take about 35 minutes.

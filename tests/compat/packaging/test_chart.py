@@ -104,11 +104,20 @@ class Values(Case):
         # With --reuse-values, an older release's values lack the key.
         for value, seconds in (("null", 35), ("0", 0), ("65", 65)):
             rendered = run(*template(), f"--set=minReadySeconds={value}")
-            self.assertIn(f"minReadySeconds: {seconds}\n", rendered)
-        for version, pause, grace in (("v1.33.5-eks-1", 35, 65), ("v1.34.0-gke.1", 5, 30)):
-            rendered = run(*template(), "--kube-version", version)
-            self.assertIn(f'[sleep, "{pause}"]', rendered)
-            self.assertIn(f"terminationGracePeriodSeconds: {grace}\n", rendered)
+            self.assertIn(f"then sleep {seconds}; fi\n", rendered)
+            self.assertIn(f"terminationGracePeriodSeconds: {30 + seconds}\n", rendered)
+            # With more, Kubernetes 1.37 deletes all young pods at once.
+            self.assertIn("minReadySeconds: 0\n", rendered)
+
+    def test_a_second_apply_changes_no_job(self) -> None:
+        def jobs(image: str) -> set[str]:
+            values = f"--set=image={image},shrink=true,roles.adminSecret=admin"
+            rendered = run(*template("a" * 52), values)
+            return set(re.findall(r"kind: Job\nmetadata:\n  name: (.{1,63})\n", rendered))
+
+        self.assertEqual(len(jobs("one")), 2)
+        self.assertEqual(jobs("one"), jobs("one"))
+        self.assertFalse(jobs("one") & jobs("another"))
 
     def test_each_installation_has_its_own_cluster_name(self) -> None:
         def names(release: str, *options: str) -> set[str]:
@@ -313,6 +322,10 @@ class Recipes(Case):
 
     def shrink(self) -> None:
         self.assertIn("ringfence cluster remove", self.refused("members=3"))
+        # This is the job that the first revision left for a rollback.
+        check = self.api.get("job", "ringfence-check-members-before-rollback")
+        _, command = self.node.admit("job", check["spec"]["template"]["spec"], "")
+        self.assertIn("Member 4 is still in the cluster", refusal(*command))
         for member in ("5", "4"):
             self.change("remove", member)
         self.upgrade("members=3,shrink=true")
