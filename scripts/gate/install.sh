@@ -84,7 +84,10 @@ install_measuring() { install_packages $(missing valgrind:valgrind); }
 # A machine that can't run the rig may still name its own engines, so it needs only the clients.
 install_containers() {
     install_packaging || return
-    [[ $(uname -m) == x86_64 && -d /sys/fs/cgroup/memory && ! -x $tools/rig/conda/bin/kubelet ]] || return 0
+    [[ $(uname -m) == x86_64 && -d /sys/fs/cgroup/memory ]] || return 0
+    [[ -x $tools/rig/statefulsets ]] || tests/compat/containers/rig/statefulsets/build "$tools/rig/statefulsets" ||
+        return
+    [[ ! -x $tools/rig/conda/bin/kubelet ]] || return 0
     tools=$tools/rig unpack_packages docker.io containerd runc tini catatonit conntrack \
         containernetworking-plugins libnetfilter-conntrack3 libdevmapper1.02.1 &&
         micromamba create -qy -p "$tools/rig/conda" -c conda-forge kubernetes-{server,node,client}=1.34.3 \

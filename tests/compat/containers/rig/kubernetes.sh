@@ -4,8 +4,8 @@
 runtime=/run/cri/containerd.sock
 pod_range=10.244.0.0/24
 dns_service=10.96.0.10
-# A deleted claim's volume isn't used again, and all trials together need about sixty.
-volumes=150
+# A deleted claim's volume isn't used again, and all trials need about eighty for each controller.
+volumes=250
 
 start_kubernetes() {
     cd "$state" || return
@@ -83,12 +83,33 @@ END
     tar -c manifest.json config.json layer.tar
 )
 
+start_alone() { daemon "$@" --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0; }
+
 start_controllers() {
-    local alone=(--kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0)
-    daemon kube-controller-manager "${alone[@]}" --root-ca-file api.crt \
+    use_controller own
+    start_alone kube-scheduler
+}
+
+# use_controller own|newest: everything but the StatefulSet controller keeps the rig's version.
+use_controller() {
+    local pid others='*'
+    [[ $1 == own || $1 == newest ]] || fail "the controller is called own or newest"
+    cd "$state" || return
+    touch controllers
+    while read -r pid; do
+        kill -KILL "$pid"
+        await "the end of the former controller" test ! -e "/proc/$pid"
+    done <controllers
+    : >controllers
+    if [[ $1 == newest ]]; then
+        daemon "$RIG_TOOLS/statefulsets"
+        echo $! >>controllers
+        others+=,-statefulset-controller
+    fi
+    start_alone kube-controller-manager --controllers "$others" --root-ca-file api.crt \
         --service-account-private-key-file api.key --node-monitor-grace-period 10m \
         --pvclaimbinder-sync-period 3s
-    daemon kube-scheduler "${alone[@]}"
+    echo $! >>controllers
 }
 
 start_node() {
