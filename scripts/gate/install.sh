@@ -98,3 +98,30 @@ install_packaging() {
     install_packages $(missing buildah:buildah mmdebstrap:mmdebstrap) &&
         install_conda api-server "kubectl kube-apiserver" kubernetes-server=1.34.3 kubernetes-client=1.34.3
 }
+
+# Unpacks Debian's newest Rust, with its library for Arm, into target/tools/arm. It has package lists
+# of its own, so the machine gets no second architecture.
+unpack_rust_for_arm() (
+    local own library llvm package
+    mkdir -p "$tools"/arm/{lists/partial,cache,root} && cd "$tools/arm" || return
+    own=(-o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD/cache" -o APT::Architectures::=amd64
+        -o APT::Architectures::=arm64)
+    apt_get "${own[@]}" update &&
+        library=$(apt-cache "${own[@]}" depends libstd-rust-web-dev | grep -om1 'libstd-rust-web-[0-9.]\+') &&
+        llvm=$(apt-cache "${own[@]}" depends "$library" | grep -om1 'libllvm[0-9]\+') &&
+        apt_get "${own[@]}" download rustc-web "$llvm" {libstd-rust-web-dev,"$library"}:{amd64,arm64} || return
+    for package in *.deb; do dpkg -x "$package" root && rm "$package" || return; done
+    cat >rustc <<END && chmod +x rustc
+#!/bin/sh
+LD_LIBRARY_PATH=$PWD/root/usr/lib/x86_64-linux-gnu exec $PWD/root/usr/bin/rustc --sysroot $PWD/root/usr "\$@"
+END
+)
+
+# For tests/compat/arm/run, which takes the pinned Rust if that has the library for Arm.
+install_arm() {
+    [[ $(uname -m) == x86_64 ]] || return 0
+    install_packages $(missing qemu-aarch64:qemu-user aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu \
+        buildah:buildah mmdebstrap:mmdebstrap) $(missing_packages libc6-dev-arm64-cross) || return
+    [[ -x $tools/arm/rustc || -d $(rustc --print target-libdir --target aarch64-unknown-linux-gnu) ]] ||
+        unpack_rust_for_arm
+}

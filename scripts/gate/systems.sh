@@ -1,4 +1,4 @@
-# The commands of the steps in table.py that compile for other systems. They link and run nothing.
+# The commands of the steps in table.py that compile for macOS and Windows. They link and run nothing.
 source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 use_installed_tools
 

@@ -72,6 +72,7 @@ STEPS = [
     install("install-redis", "install_redis"),
     *only_in_all(install("install-packaging", "install_packaging"),
                  install("install-containers", "install_containers"),
+                 install("install-arm", "install_arm"),
                  install("install-measuring", "install_measuring")),
 
     # The packages' check often waits for downloads, so it runs while the simulation's build can
@@ -193,6 +194,8 @@ STEPS = [
 
         real("containers", "containers", "tests/compat/containers/run",
              "build-last-release build-programs"),
+
+        real("arm", "systems", "tests/compat/arm/run", "build-slow-tests"),
 
         real("fresh-properties", "search", "fresh_properties", "build-slow-tests"),
         real("fresh-calls", "search", 'tests/compat/etcd/run calls --seed "$(fresh_seed)"'),
