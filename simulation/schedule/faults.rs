@@ -250,10 +250,23 @@ faults! {
         permille: u32,
         ms: Ms,
     }
-    /// Some requests are handled, but their answers are lost.
+    /// Some requests are handled, and their senders wait for the answers in vain.
     Unanswered = "unanswered" in Messages {
         of: Of,
         permille: u32,
+        ms: Ms,
+    }
+    /// Some requests are handled, and their connections break before the answers.
+    Severed = "severed" in Messages {
+        of: Of,
+        permille: u32,
+        ms: Ms,
+    }
+    /// Some connections break at once, but a proxy still delivers their requests.
+    Strayed = "strayed" in Messages {
+        of: Of,
+        permille: u32,
+        by_ms: Ms,
         ms: Ms,
     }
     /// Some messages never arrive, and the sender waits until its deadline.

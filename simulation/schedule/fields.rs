@@ -59,12 +59,14 @@ pub enum Kept {
     All,
 }
 
-/// The messages that a fault affects: Raft messages, client calls, or both.
+/// The messages that a fault affects: Raft messages, client calls, both, or only the writes that
+/// followers forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
     Raft,
     Calls,
     Both,
+    Batches,
 }
 
 /// A kind of file on a server's disk.
@@ -188,8 +190,8 @@ impl Field for Of {
     }
 
     fn read(word: &str) -> Result<Self, String> {
-        let found = [Of::Raft, Of::Calls, Of::Both].into_iter().find(|of| of.show() == word);
-        found.ok_or_else(|| format!("`{word}` is no kind of messages: raft, calls or both"))
+        let found = [Of::Raft, Of::Calls, Of::Both, Of::Batches].into_iter().find(|of| of.show() == word);
+        found.ok_or_else(|| format!("`{word}` is no kind of messages: raft, calls, both or batches"))
     }
 }
 

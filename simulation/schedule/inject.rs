@@ -188,6 +188,8 @@ impl<T: Target> Injection<T> {
             | Fault::Twice { ms, .. }
             | Fault::Lost { ms, .. }
             | Fault::Unanswered { ms, .. }
+            | Fault::Severed { ms, .. }
+            | Fault::Strayed { ms, .. }
             | Fault::Hanging { ms, .. } => self.messages(&timed, *ms, record).await,
             Fault::Swizzle { cut, mend, step_ms, ms } => self.swizzle((cut, mend), *step_ms, *ms, record).await,
             Fault::Frozen { client, ms } => self.pause(Machine::Client(*client), *ms, record).await,

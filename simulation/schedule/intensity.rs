@@ -94,6 +94,8 @@ impl Intensity {
             "twice" => Fault::Twice { of, permille, by_ms, ms },
             "lost" => Fault::Lost { of, permille, ms },
             "unanswered" => Fault::Unanswered { of, permille, ms },
+            "severed" => Fault::Severed { of, permille, ms },
+            "strayed" => Fault::Strayed { of, permille, by_ms, ms },
             "hanging" => Fault::Hanging { of, permille, ms },
             _ => return None,
         })

@@ -40,6 +40,10 @@ impl Fault {
             Twice { of, permille, ms, .. } => format!("for {ms}, {} arrive twice", share(*permille, of)),
             Lost { of, permille, ms } => format!("for {ms}, {} are lost", share(*permille, of)),
             Unanswered { of, permille, ms } => format!("for {ms}, {} lose their answers", share(*permille, of)),
+            Severed { of, permille, ms } => format!("for {ms}, {} fail after their effect", share(*permille, of)),
+            Strayed { of, permille, by_ms, ms } => {
+                format!("for {ms}, {} fail at once, and arrive up to {by_ms} later", share(*permille, of))
+            }
             Hanging { of, permille, ms } => format!("for {ms}, {} hang until they time out", share(*permille, of)),
             Broken { ms, .. } => format!("for {ms}, client connections to {it} break between messages"),
             Torn { ms, .. } => format!("for {ms}, client connections to {it} break in mid-message"),
@@ -139,6 +143,7 @@ impl fmt::Display for Of {
             Of::Raft => "the messages between servers",
             Of::Calls => "the clients' calls",
             Of::Both => "all messages",
+            Of::Batches => "the forwarded writes",
         })
     }
 }

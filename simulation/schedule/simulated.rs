@@ -203,6 +203,9 @@ impl Target for SimulatedTarget {
             if matches!(of, Of::Calls | Of::Both) {
                 add(&mut sum.clients, &odds);
             }
+            if of == Of::Batches {
+                add(&mut sum.batches, &odds);
+            }
         }
         self.world.messages(sum);
     }
@@ -367,6 +370,10 @@ fn odds(fault: &Fault) -> Option<(Of, Odds)> {
         }
         Fault::Lost { of, permille, .. } => (of, Odds { lose: share(permille), ..none }),
         Fault::Unanswered { of, permille, .. } => (of, Odds { lose_answer: share(permille), ..none }),
+        Fault::Severed { of, permille, .. } => (of, Odds { sever: share(permille), ..none }),
+        Fault::Strayed { of, permille, by_ms, .. } => {
+            (of, Odds { stray: share(permille), late_max: late(by_ms), ..none })
+        }
         Fault::Hanging { of, permille, .. } => (of, Odds { hang: share(permille), ..none }),
         _ => return None,
     })
@@ -379,6 +386,8 @@ fn add(sum: &mut Odds, odds: &Odds) {
         (&mut sum.twice, odds.twice),
         (&mut sum.lose, odds.lose),
         (&mut sum.lose_answer, odds.lose_answer),
+        (&mut sum.sever, odds.sever),
+        (&mut sum.stray, odds.stray),
         (&mut sum.hang, odds.hang),
     ] {
         *sum = (*sum + odds).min(1.0);

@@ -57,10 +57,11 @@ fn writers(world: &World) {
 }
 
 async fn trouble(world: World) {
-    let odds = Odds { delay: 0.05, twice: 0.05, lose: 0.02, lose_answer: 0.01, hang: 0.01, late_max: SECOND / 5 };
+    let losses = Odds { lose: 0.02, lose_answer: 0.01, sever: 0.01, stray: 0.01, hang: 0.01, ..Odds::default() };
+    let odds = Odds { delay: 0.05, twice: 0.05, late_max: SECOND / 5, ..losses };
     writers(&world);
     tokio::time::sleep(3 * SECOND).await;
-    world.messages(MessageFaults { servers: odds, clients: odds });
+    world.messages(MessageFaults { servers: odds, clients: odds, ..MessageFaults::default() });
     world.drift(Machine::Server(1), 4_000);
     world.drift(Machine::Client(1), -4_000);
     for round in 0..4u64 {

@@ -37,12 +37,32 @@ pub struct Odds {
     pub twice: f64,
     /// The message never arrives, and the sender gets an error.
     pub lose: f64,
-    /// The message arrives, but its answer doesn't.
+    /// The message arrives, and the sender waits for the answer until its deadline.
     pub lose_answer: f64,
+    /// The message arrives, and the sender gets an error instead of the answer.
+    pub sever: f64,
+    /// The sender gets an error at once, and the message arrives late.
+    pub stray: f64,
     /// The message never arrives, and the sender waits until its deadline.
     pub hang: f64,
     /// The longest delay.
     pub late_max: Duration,
+}
+
+impl Odds {
+    /// The probability that a message's connection breaks, or its answer is lost.
+    fn breaks(&self) -> f64 {
+        self.lose + self.lose_answer + self.sever + self.stray
+    }
+
+    fn is_lossy(&self) -> bool {
+        self.breaks() + self.hang > 0.0
+    }
+
+    /// The longest delay of a message that arrives.
+    fn delay_max(&self) -> Duration {
+        if self.delay + self.twice + self.stray > 0.0 { self.late_max } else { Duration::ZERO }
+    }
 }
 
 /// The current fault probabilities of all messages.
@@ -52,6 +72,8 @@ pub struct MessageFaults {
     pub servers: Odds,
     /// For messages from clients to servers.
     pub clients: Odds,
+    /// For the writes that followers forward. `servers` applies to those that these spare.
+    pub batches: Odds,
 }
 
 /// A fault of connections.
@@ -156,14 +178,15 @@ impl Net {
     /// Returns the longest delay between servers, and whether messages get lost.
     pub(super) fn weather(&self) -> (Duration, bool) {
         let links = self.slow.iter().filter(|((from, to), _)| are_servers(*from, *to));
-        let odds = &self.faults.servers;
-        let late = if odds.delay + odds.twice > 0.0 { odds.late_max } else { Duration::ZERO };
+        let MessageFaults { servers, batches, .. } = &self.faults;
+        let late = servers.delay_max().max(batches.delay_max());
         let slowest = links.map(|(_, late)| *late).max().unwrap_or_default();
         let sync = self.syncs.values().copied().max().unwrap_or_default();
         let apply = self.applies.values().copied().max().unwrap_or_default();
         (
             self.round_trip + self.thread_time + slowest + late + sync + apply,
-            odds.lose + odds.lose_answer + odds.hang > 0.0
+            servers.is_lossy()
+                || batches.is_lossy()
                 || !self.narrow.is_empty()
                 || !self.behind.is_empty()
                 || !self.snapshot_gap.is_zero(),
@@ -201,7 +224,7 @@ impl Net {
         let late = match fate {
             Fate::Deliver | Fate::Twice(_) => 0,
             Fate::Delay(late) => late.as_nanos() as Time,
-            Fate::Lose | Fate::LoseAnswer | Fate::Hang => return fate,
+            Fate::Lose | Fate::LoseAnswer | Fate::Sever | Fate::Stray(_) | Fate::Hang => return fate,
         };
         if let Machine::Server(from) = from {
             self.round_trips.entry((from, message.to)).or_default().push((now, now + late + LATENCY_US.start * 1000));
@@ -229,13 +252,18 @@ impl Net {
             // openraft keeps a follower's entries until its stream fails, here by a timeout.
             return Fate::Hang;
         }
-        if let Some(late) = self.forwards_repeat_after.filter(|_| message.kind == "forward") {
+        if let Some(late) = self.forwards_repeat_after.filter(|_| message.kind == "batch") {
             return Fate::Twice(late);
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
+        let of_batch = if message.kind == "batch" { self.faults.batches } else { Odds::default() };
+        let drawn = match self.draw(&of_batch) {
+            Fate::Deliver => self.draw(&odds),
+            fate => fate,
+        };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages
         // are required to tolerate them.
-        let fate = match self.draw(&odds) {
+        let fate = match drawn {
             Fate::Twice(late) if !matches!(message.kind, "vote" | "append") => Fate::Delay(late),
             fate => fate,
         };
@@ -248,6 +276,8 @@ impl Net {
             Fate::Twice(late) => (Fate::Twice(late), "twice"),
             Fate::Lose => (Fate::Lose, "lost"),
             Fate::LoseAnswer => (Fate::LoseAnswer, "answer lost"),
+            Fate::Sever => (Fate::Sever, "severed"),
+            Fate::Stray(late) => (Fate::Stray(late + slow + far), "strayed"),
             Fate::Hang => (Fate::Hang, "hung"),
         };
         *self.troubled.entry(name).or_default() += 1;
@@ -266,6 +296,8 @@ impl Net {
             (odds.lose, Fate::Lose),
             (odds.lose_answer, Fate::LoseAnswer),
             (odds.hang, Fate::Hang),
+            (odds.sever, Fate::Sever),
+            (odds.stray, Fate::Stray(late)),
         ];
         for (odds, fate) in fates {
             if draw < odds {
@@ -280,8 +312,7 @@ impl Net {
     /// While messages get lost, the link also breaks at any byte, with answers in flight.
     fn transit_between_servers(&mut self) -> Transit {
         let late = Duration::from_micros(self.chance.random_range(LATENCY_US));
-        let Odds { lose, lose_answer, .. } = self.faults.servers;
-        if !self.chance.random_bool((lose + lose_answer) / RARER) {
+        if !self.chance.random_bool(self.faults.servers.breaks() / RARER) {
             return Transit::Arrives(late);
         }
         *self.troubled.entry("reset").or_default() += 1;
@@ -311,14 +342,17 @@ impl Net {
                 Trouble::Stalls(most) => Transit::Arrives(late + most.mul_f64(self.chance.random())),
             };
         }
-        let Odds { lose, lose_answer, hang, .. } = self.faults.clients;
-        let odds =
-            Odds { lose: lose / RARER, lose_answer: lose_answer / RARER, hang: hang / RARER, ..self.faults.clients };
+        let mut odds = self.faults.clients;
+        for share in [&mut odds.lose, &mut odds.lose_answer, &mut odds.sever, &mut odds.stray, &mut odds.hang] {
+            *share /= RARER;
+        }
         let (transit, name) = match self.draw(&odds) {
             Fate::Deliver => return Transit::Arrives(late),
             Fate::Delay(more) | Fate::Twice(more) => (Transit::Arrives(late + more), "delayed"),
             Fate::Lose => (Transit::Breaks { late, permille: 0 }, "lost"),
             Fate::LoseAnswer => (Transit::Breaks { late, permille: 1000 }, "answer lost"),
+            Fate::Sever => (Transit::Breaks { late, permille: 1000 }, "severed"),
+            Fate::Stray(more) => (Transit::Breaks { late: late + more, permille: 1000 }, "strayed"),
             Fate::Hang => (Transit::Arrives(HANGS), "hung"),
         };
         *self.troubled.entry(name).or_default() += 1;

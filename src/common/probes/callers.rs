@@ -68,8 +68,8 @@ impl Drop for Caller {
     fn drop(&mut self) {
         if self.gone.is_some() {
             self.notify(match fate(Message { kind: "reset", from: 0, to: self.to }) {
-                Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer => Departure::After(Duration::ZERO),
-                Fate::Delay(late) => Departure::After(late),
+                Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer | Fate::Sever => Departure::After(Duration::ZERO),
+                Fate::Delay(late) | Fate::Stray(late) => Departure::After(late),
                 Fate::Lose | Fate::Hang => Departure::Silent,
             });
         }

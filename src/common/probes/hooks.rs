@@ -11,8 +11,9 @@ use madsim::task::NodeId;
 /// A Raft message or a client's call that is about to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`,
-    /// `ping`, `knock`, `call`, or `reset` (which tells the server that a call was cancelled).
+    /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `batch`
+    /// (forwarded writes), `forward` (a member's other calls), `ping`, `knock`, `call`, or `reset`
+    /// (which tells the server that a call was cancelled).
     pub kind: &'static str,
     /// 1 if a server sends the message, 0 if a client does. This isn't an id: the sender is always
     /// the current madsim node.
@@ -32,8 +33,12 @@ pub enum Fate {
     Twice(Duration),
     /// The message never arrives, and the sender gets an error at once.
     Lose,
-    /// The receiver handles the message, but its answer is lost.
+    /// The receiver handles the message, and the sender waits for the answer until its deadline.
     LoseAnswer,
+    /// The receiver handles the message. The sender then gets an error instead of the answer.
+    Sever,
+    /// The sender gets an error at once, but the message still arrives after this delay.
+    Stray(Duration),
     /// The message never arrives, and the sender waits until its own deadline.
     Hang,
 }

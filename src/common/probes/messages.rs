@@ -44,6 +44,18 @@ where
             spawn(async move { drop(call.await) });
             std::future::pending().await
         }
+        Fate::Sever => {
+            drop(call().await);
+            lost
+        }
+        Fate::Stray(late) => {
+            let call = call();
+            spawn(async move {
+                sleep(late).await;
+                drop(call.await);
+            });
+            lost
+        }
         Fate::Hang => std::future::pending().await,
     }
 }
@@ -74,7 +86,7 @@ pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
             sleep(late).await;
             true
         }
-        Fate::Lose | Fate::LoseAnswer => false,
+        Fate::Lose | Fate::LoseAnswer | Fate::Sever | Fate::Stray(_) => false,
         Fate::Hang => std::future::pending().await,
     }
 }
@@ -109,7 +121,7 @@ pub async fn wait_for_chunk(number: usize) {
 /// Returns true if a message to this address arrives, and its answer comes back.
 #[must_use]
 pub fn reaches(kind: &'static str, address: &str) -> bool {
-    !matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Lose | Fate::LoseAnswer | Fate::Hang)
+    matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Deliver | Fate::Delay(_) | Fate::Twice(_))
 }
 
 /// Returns the id of the server at a simulated address (`http://10.0.0.<id>:<port>`, with or
