@@ -101,6 +101,7 @@ impl Schedule {
         schedule.halved_changes(&mut faults);
         schedule.broken_answers(&mut faults);
         schedule.lapses(&mut faults);
+        schedule.aim_at_marks(&mut faults);
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);

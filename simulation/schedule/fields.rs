@@ -31,6 +31,8 @@ pub enum Whom {
     Follower(u8),
     /// The server on which the triggering event happened.
     There,
+    /// That server's counterpart: its leader, or its first follower if it leads.
+    Peer,
 }
 
 impl Whom {
@@ -46,6 +48,8 @@ impl Whom {
                 followers.nth(usize::from(place.max(1)) - 1)
             }
             Self::There => there.filter(|id| servers.contains(id)),
+            Self::Peer if there == leader => Self::Follower(1).among(servers, leader, there),
+            Self::Peer => leader,
         }
     }
 }
@@ -134,6 +138,7 @@ impl Field for Whom {
             Whom::Leader => "leader".to_owned(),
             Whom::Follower(place) => format!("follower-{place}"),
             Whom::There => "there".to_owned(),
+            Whom::Peer => "peer".to_owned(),
         }
     }
 
@@ -141,10 +146,11 @@ impl Field for Whom {
         match (word, word.strip_prefix("follower-")) {
             ("leader", _) => Ok(Whom::Leader),
             ("there", _) => Ok(Whom::There),
+            ("peer", _) => Ok(Whom::Peer),
             (_, Some(place)) => number(place).map(Whom::Follower),
             _ => number(word)
                 .map(Whom::Server)
-                .map_err(|_| format!("`{word}` is no server: an id, leader, follower-N or there")),
+                .map_err(|_| format!("`{word}` is no server: an id, leader, follower-N, there or peer")),
         }
     }
 }

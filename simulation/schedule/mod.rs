@@ -7,6 +7,7 @@
 //! - `intensity`: draws the parameters of a single fault.
 //! - [`limits`]: draws small sizes for buffers, messages, batches, pages and history.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
+//! - `aimed`: faults that strike when a server hits a mark.
 //! - `hiccups`: seeds whose faults are all within the guarantee for hiccups.
 //! - `lapses`: faults that strike a client just after an answer.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
@@ -26,6 +27,7 @@
 //! Each fault includes its duration and ends by itself, so a schedule stays valid if any fault is
 //! removed.
 
+mod aimed;
 mod chance;
 pub mod damage;
 #[cfg(madsim)]

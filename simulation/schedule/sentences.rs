@@ -108,6 +108,7 @@ fn name(whom: Whom, found: Option<Server>) -> String {
         (Whom::Leader, None) => "the leader".to_owned(),
         (Whom::Follower(place), None) => format!("follower {place}"),
         (Whom::There, None) => "the server of that event".to_owned(),
+        (Whom::Peer, None) => "the peer of that event's server".to_owned(),
     }
 }
 

@@ -147,6 +147,7 @@ impl Schedule {
         }
         self.everyday_faults(faults);
         self.lapses(faults);
+        self.aim_at_marks(faults);
         self.choppy_connections(faults);
         self.choppy_links(faults);
         if self.profile == Profile::Members || (self.profile == Profile::Default && chance.percent(10)) {

@@ -111,6 +111,15 @@ fn comments_and_empty_lines_are_skipped() {
     assert_eq!((schedule.seed, schedule.faults.len()), (7, 1));
 }
 
+#[test]
+fn a_peer_is_the_leader_or_its_first_follower() {
+    let peer = |leader, there| Whom::Peer.among(&[1, 2, 3], leader, Some(there));
+    assert_eq!(
+        [peer(Some(1), 3), peer(Some(1), 1), peer(Some(2), 2), peer(None, 2)],
+        [Some(1), Some(2), Some(1), None]
+    );
+}
+
 /// Shrinks a schedule. Calls the predicate `fails` instead of running a world.
 fn shrunk(schedule: Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> (Schedule, u32) {
     assert!(fails(&schedule), "it must fail to begin with");

@@ -5,6 +5,7 @@
 //! servers 3
 //! 1 at 1250 kill whom=leader kept=nothing down_ms=800
 //! 2 on entries-written 3 after 0 alone whom=there clients=none ms=2000
+//! 3 on mark:vote-was-refused 1 after 0 pause whom=peer ms=500
 //! ```
 //!
 //! Lines that begin with `lasting` describe the [ending](super::ending).
@@ -15,14 +16,19 @@ use ringfence_probes::hooks::Happening;
 
 use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts, fields::number};
 
-/// Returns all events that can trigger a fault: the common events, and the events that signal rare
-/// situations.
+/// Returns all events that can trigger a fault: the common events, the events that signal rare
+/// situations, and marks.
 pub fn happenings() -> impl Iterator<Item = Happening> {
-    HAPPENINGS.iter().copied().chain(super::moments::happenings()).chain(super::lapses::EVENTS.map(|(event, _)| event))
+    let rare = super::moments::happenings().chain(super::aimed::happenings());
+    HAPPENINGS.iter().copied().chain(rare).chain(super::lapses::EVENTS.map(|(event, _)| event))
 }
 
-/// Returns an event's name in a schedule file: `VoteWritten` is `vote-written`.
+/// Returns an event's name in a schedule file: `VoteWritten` is `vote-written`, and the mark
+/// "vote was refused" is `mark:vote-was-refused`.
 fn happening_name(happening: Happening) -> String {
+    if let Happening::Mark(mark) = happening {
+        return format!("mark:{}", mark.replace(' ', "-"));
+    }
     let mut name = String::new();
     for letter in format!("{happening:?}").chars() {
         if letter.is_uppercase() && !name.is_empty() {

@@ -108,6 +108,16 @@ mod simulated {
     }
 
     #[test]
+    fn a_fault_strikes_at_its_mark_and_replays_exactly() {
+        let text = "small 1\nseconds 3\nsnapshot_entries 10\nlasting none\n\
+                    1 on mark:snapshot-was-built 2 after 0 pause whom=there ms=50";
+        let replay = || run(0, &Options { schedule: Some(text.parse().expect("a schedule")), ..Options::default() });
+        let first = replay();
+        assert!(first.history.faults.iter().any(|fault| fault.kind == "pause" && fault.effective));
+        assert_eq!(first.trace, replay().trace);
+    }
+
+    #[test]
     fn the_page_of_a_pattern_has_operations_and_names_the_owners() {
         let schedule = "profile shards\nseed 1\nclients 2\nseconds 1\nlasting none".parse().expect("a schedule");
         let outcome = run(1, &Options { schedule: Some(schedule), ..Options::default() });

@@ -118,6 +118,8 @@ pub enum Happening {
     ClientGranted,
     /// A client got the answer to a renewal.
     ClientRenewed,
+    /// A server hit this mark, which is one of [`crate::marks::TARGETS`].
+    Mark(&'static str),
 }
 
 /// The simulation's side of the hooks.

@@ -3,6 +3,8 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
+use crate::hooks::{Happening, happened};
+
 /// Generates the constants and their list.
 macro_rules! marks {
     ($($(#[$doc:meta])* $mark:ident = $name:literal,)*) => {
@@ -147,6 +149,28 @@ pub const DIVERGED_SNAPSHOT_STOPPED: &str = "diverged leader stopped its snapsho
 pub const PURGE_OVERTAKES_FOLLOWER: &str = "purge was asked for entries that a follower lacks";
 pub const STREAM_ABANDONED: &str = "replication stream was abandoned with unanswered requests";
 
+/// The marks at which faults aim. Only a server's own tasks may hit them. That excludes the state
+/// machine's marks, because the checkers run its code too.
+pub const TARGETS: &[&str] = &[
+    BATCH_COPIED,
+    BATCH_LOST,
+    CHANGE_FINISHED,
+    CLAIM_WITHDRAWN,
+    JOINT_CONFIGURATION,
+    LEADERSHIP_TRANSFERRED,
+    LEADER_PAUSED,
+    LED_AGAIN,
+    LOG_PURGED,
+    LOG_TRUNCATED,
+    QUORUM_LOST,
+    SESSIONS_TAKEN_OVER,
+    SNAPSHOT_BUILT,
+    SNAPSHOT_INSTALLED,
+    STARTED_WITH_SNAPSHOT,
+    VOTE_REFUSED,
+    WRITE_WITHOUT_QUORUM,
+];
+
 thread_local! {
     static HITS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -155,6 +179,9 @@ thread_local! {
 /// counting.
 pub fn hit(mark: &'static str) {
     HITS.with_borrow_mut(|hits| *hits.entry(mark).or_default() += 1);
+    if TARGETS.contains(&mark) {
+        happened(Happening::Mark(mark));
+    }
 }
 
 /// Returns this thread's counts, and resets them.
