@@ -307,6 +307,8 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         failing_leader: schedule.failing_leader(),
         sets: schedule.profile == Profile::Sets,
         moments: schedule.has_moments(),
+        fates: schedule.profile == Profile::Fates,
+        may_fill_state: schedule.may_fill_state(),
         repairs: schedule.profile == Profile::Damage,
         without,
     }

@@ -102,6 +102,8 @@ impl Schedule {
         schedule.broken_answers(&mut faults);
         schedule.lapses(&mut faults);
         schedule.aim_at_marks(&mut faults);
+        schedule.doubts(&mut faults);
+        schedule.full_state(&mut faults);
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);

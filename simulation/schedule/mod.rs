@@ -8,6 +8,8 @@
 //! - [`limits`]: draws small sizes for buffers, messages, batches, pages and history.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
 //! - `aimed`: faults that strike when a server hits a mark.
+//! - `doubts`: faults that hide the fate of forwarded writes.
+//! - `full_states`: a state at its limit, beside the other faults.
 //! - `hiccups`: seeds whose faults are all within the guarantee for hiccups.
 //! - `lapses`: faults that strike a client just after an answer.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
@@ -32,10 +34,12 @@ mod chance;
 pub mod damage;
 #[cfg(madsim)]
 mod damaged_disks;
+mod doubts;
 pub mod draw;
 pub mod ending;
 pub mod faults;
 pub mod fields;
+mod full_states;
 mod hiccups;
 pub mod inject;
 mod injection;

@@ -11,6 +11,9 @@ pub enum Profile {
     /// which families of faults are enabled, and how intense they are.
     #[default]
     Default,
+    /// Followers forward writes whose answers get lost, while they lag, the state is full, and the
+    /// leader changes.
+    Fates,
     /// Only short pauses and short losses of packets, or only failovers. Callers that don't retry
     /// must see no error.
     Hiccups,
@@ -75,6 +78,7 @@ pub enum Pattern {
 /// Each profile with its name and a one-line description.
 const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
+    (Profile::Fates, "fates", "as default, with forwarded writes whose fate is in doubt"),
     (Profile::Hiccups, "hiccups", "only hiccups, or only failovers, which must fail no caller"),
     (Profile::Calm, "calm", "no faults at all"),
     (Profile::Damage, "damage", "flipped bits and failed reads, which the members deal with by themselves"),
@@ -124,11 +128,11 @@ impl Profile {
 
     fn share(self) -> usize {
         match self {
-            Profile::Default => 8,
+            Profile::Default => 6,
             Profile::ZooKeeper => 5,
             Profile::Redis => 4,
             Profile::Calm | Profile::Moments => 3,
-            Profile::Sets | Profile::Storm | Profile::Network => 2,
+            Profile::Fates | Profile::Sets | Profile::Storm | Profile::Network => 2,
             Profile::Fleet(_) => 0,
             _ => 1,
         }

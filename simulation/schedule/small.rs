@@ -92,6 +92,9 @@ impl Schedule {
         match (Profile::turn(seed) * 3 + seed / 40) % 10 {
             _ if profile == Profile::Calm => {}
             0..2 if is_protocol => {}
+            // Among other dense faults, few forwarded writes reach a leader.
+            0..5 if profile == Profile::Fates => {}
+            5 if profile == Profile::Fates => schedule.laggards(&mut chance, &mut faults),
             0..6 if is_protocol => schedule.laggards(&mut chance, &mut faults),
             0..3 if profile == Profile::Moments => schedule.laggards(&mut chance, &mut faults),
             0..6 if profile == Profile::Members => schedule.laggards(&mut chance, &mut faults),
@@ -105,6 +108,7 @@ impl Schedule {
             }
             _ => schedule.small_faults(&mut chance, &mut faults),
         }
+        schedule.doubts(&mut faults);
         schedule.slow_disks(&mut faults);
         schedule.with(faults)
     }
@@ -148,6 +152,7 @@ impl Schedule {
         self.everyday_faults(faults);
         self.lapses(faults);
         self.aim_at_marks(faults);
+        self.full_state(faults);
         self.choppy_connections(faults);
         self.choppy_links(faults);
         if self.profile == Profile::Members || (self.profile == Profile::Default && chance.percent(10)) {

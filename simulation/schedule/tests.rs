@@ -31,7 +31,7 @@ fn a_schedule_depends_only_on_its_seed() {
 fn every_kind_of_fault_and_every_happening_is_drawn() {
     let mut kinds: BTreeSet<&str> = Fault::KINDS.iter().map(|(kind, _)| *kind).collect();
     let mut happenings: BTreeSet<_> = text::happenings().collect();
-    let profiles = [Profile::Default, Profile::Lies, Profile::Sets, Profile::Damage];
+    let profiles = [Profile::Default, Profile::Fates, Profile::Lies, Profile::Sets, Profile::Damage];
     let seeds = profiles.into_iter().flat_map(|profile| (1..=SEEDS).map(move |seed| (seed, profile)));
     for timed in seeds.flat_map(|(seed, profile)| Schedule::draw(seed, profile, 60).faults) {
         kinds.remove(timed.fault.kind());

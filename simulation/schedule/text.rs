@@ -19,7 +19,7 @@ use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Par
 /// Returns all events that can trigger a fault: the common events, the events that signal rare
 /// situations, and marks.
 pub fn happenings() -> impl Iterator<Item = Happening> {
-    let rare = super::moments::happenings().chain(super::aimed::happenings());
+    let rare = super::moments::happenings().chain(super::aimed::happenings()).chain([super::doubts::HAPPENING]);
     HAPPENINGS.iter().copied().chain(rare).chain(super::lapses::EVENTS.map(|(event, _)| event))
 }
 

@@ -89,7 +89,8 @@ fn kinds(weights: &Weights) -> Vec<(Kind, u64)> {
 fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     use super::{
         commands::{
-            backups, claims, connections, edges, ends, own_writes, raw_watches, rules, settings, transactions, users,
+            backups, claims, connections, edges, ends, forwarded, own_writes, raw_watches, rules, settings,
+            transactions, users,
         },
         coordination, moments, plain, redis, zookeeper,
     };
@@ -103,10 +104,9 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     let mut all = vec![
         (Kind::new(transactions::transactor), commands.transactors),
         (Kind::new(claims::claimer), commands.claimers),
-        // With rare moments, leave out the workers that send ordered writes over connections. If a
-        // state at its memory limit refuses one such write, the later writes are renumbered, so the
-        // checker couldn't know their order.
-        (Kind::new(connections::connected), if plan.moments { 0 } else { commands.connected }),
+        // If a full state refuses one of a connection's ordered writes, the later writes are
+        // renumbered, so the checker couldn't know their order.
+        (Kind::new(connections::connected), if plan.may_fill_state { 0 } else { commands.connected }),
         (Kind::new(rules::ruler), commands.ruled.min(1)),
         (Kind::new(rules::ruled), commands.ruled),
         (Kind::new(settings::operator), commands.operators),
@@ -162,6 +162,7 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     // It ends others' claims, which can hide a forgotten waiter. So it joins only the seeds in
     // which that happens anyway.
     all.push((Kind::new(plain::improviser), weights.breakers.min(1)));
+    all.push((Kind::new(forwarded::burster), if plan.fates { 2 } else { 0 }));
     all
 }
 

@@ -53,6 +53,10 @@ pub struct Plan {
     /// If true, the workers in `workload/moments` bring about rare situations, and watches receive
     /// each revision in small parts.
     pub moments: bool,
+    /// If true, workers send bursts of writes without numbers to followers.
+    pub fates: bool,
+    /// If true, the state may become full, so no worker may depend on its writes being admitted.
+    pub may_fill_state: bool,
     /// If true, servers check their files every second, and repair themselves. Otherwise the
     /// operator deals with damage.
     pub repairs: bool,
@@ -93,6 +97,8 @@ impl Default for Plan {
             failing_leader: None,
             sets: false,
             moments: false,
+            fates: false,
+            may_fill_state: false,
             repairs: false,
             without: None,
         }

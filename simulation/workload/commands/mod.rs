@@ -8,6 +8,7 @@
 //! - `o/…` is written by numbered writes that must be applied in their connection's order.
 //! - `r/…` is written while the access rules change.
 //! - `n/…` is written by resent writes, and `g/…` by sessions that are opened again.
+//! - `f/…` is written through followers, in bursts.
 //! - `q/…` holds sequential keys, whose names end with a number.
 //!
 //! Transactions also claim the locks that all other workers use.
@@ -18,6 +19,7 @@ pub(super) mod connection_holds;
 pub(super) mod connections;
 pub(super) mod edges;
 pub(super) mod ends;
+pub(super) mod forwarded;
 pub(super) mod own_writes;
 pub(super) mod raw_watches;
 pub(super) mod rules;

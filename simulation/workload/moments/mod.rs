@@ -48,7 +48,7 @@ impl Worker {
     }
 
     /// Picks a random server other than the leader.
-    fn any_follower(&mut self) -> Option<u64> {
+    pub(super) fn any_follower(&mut self) -> Option<u64> {
         let (mut servers, leader) = (self.common.testbed.servers(), self.common.testbed.leader());
         servers.retain(|server| Some(*server) != leader);
         servers.get(self.below(servers.len())).copied()

@@ -111,6 +111,8 @@ pub enum Happening {
     LockAsked,
     /// A client is about to send several writes at once. The event is attributed to the leader.
     BurstBegun,
+    /// A client is about to send several writes without numbers to this follower.
+    FollowerWritten,
     /// A client got the answer to a call, in any protocol. This event and the next two are
     /// attributed to that client.
     ClientAnswered,

@@ -63,6 +63,8 @@ marks! {
     WRITE_FORWARDED = "write was forwarded",
     BATCH_LOST = "batch was resent because its term ended without it",
     BATCH_COPIED = "batch was sent again to the same leader",
+    /// The state's limit refused some of an entry's requests, so the entry names no batch's place.
+    ENTRY_WITH_GAPS = "entry lacked a refused request",
     COMMITTED_EARLY = "follower committed an entry on a notice",
     ANSWERED_BY_FOLLOWER = "follower took a reply from its own state",
     /// A retried request got the cached reply of its first attempt.
@@ -156,6 +158,7 @@ pub const TARGETS: &[&str] = &[
     BATCH_LOST,
     CHANGE_FINISHED,
     CLAIM_WITHDRAWN,
+    ENTRY_WITH_GAPS,
     JOINT_CONFIGURATION,
     LEADERSHIP_TRANSFERRED,
     LEADER_PAUSED,

@@ -28,6 +28,10 @@ impl Node {
         let leader = LeaderId { term, node_id: self.parts.settings.id };
         let (issued, verdict) = self.tickets.issue_own(leader);
         let Places { mut placements, has_gaps, .. } = places;
+        #[cfg(madsim)]
+        if has_gaps {
+            ringfence_probes::hit(ringfence_probes::marks::ENTRY_WITH_GAPS);
+        }
         if !has_gaps {
             placements.push(Placement { ticket: issued.ticket, requests: 0..0 });
         }
