@@ -115,6 +115,8 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotHidesTicket, Calm, true, ["scenario"];
     MissingPlacementsIgnored, Calm, true, ["scenario"];
     EarlierVersionTrusted, Calm, true, ["scenario"];
+    CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
+    GapsNotMarked, Fates, true, ["one_effect", "linearizable_keys"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"];
     ReaderOvertakesWriter, Default, true, ["queue_order", "one_owner"];

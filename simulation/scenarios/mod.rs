@@ -248,6 +248,18 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::evicted_batch(world)),
     },
     Scenario {
+        name: "refused-copy",
+        about: "a restarted leader refuses the copy of a write that has committed, and it takes effect once",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::refused_copy(world)),
+    },
+    Scenario {
+        name: "half-refused-batch",
+        about: "a full state refuses half of a batch, whose answer is lost, and the rest takes effect once",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::half_refused_batch(world)),
+    },
+    Scenario {
         name: "damaged-majority",
         about: "the two members with the last writes are damaged: they keep their files, and name the way out",
         plan: repairing,

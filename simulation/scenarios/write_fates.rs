@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use madsim::task::JoinHandle;
 use ringfence_consensus::Membership as _;
+use ringfence_core::{Op, Put, Txn};
 use ringfence_proto::v1::{PutRequest, kv_client::KvClient};
+use ringfence_service::Service;
 use tokio::time::sleep;
 
 use super::steps::{ABOVE, DEADLINE, agreed, said, transfer, until_true};
 use crate::{
     availability::serves,
-    world::{Kept, Machine, World, client, endpoint, until},
+    world::{Kept, Machine, MessageFaults, Odds, World, client, endpoint, until},
 };
 
 const KEY: &str = "fate";
@@ -24,6 +26,8 @@ const LATE: Duration = Duration::from_secs(3);
 const FORWARDED_WITHIN: Duration = Duration::from_millis(80);
 /// A new leader has logged its early clock entries after this time.
 const QUIET_AFTER: Duration = Duration::from_secs(8);
+/// The write fits into this many bytes of the state.
+const ROOM: usize = 4_000;
 
 /// The plain write, which ends with `Ok` if it succeeded.
 type Write = JoinHandle<Result<(), String>>;
@@ -109,6 +113,45 @@ pub(super) async fn evicted_batch(world: World) -> Result<(), String> {
     until_true("the entry on the follower", || applied(&world, roles.sender) >= entry).await?;
     world.on_client(ABOVE, transfer(vec![roles.leader], Some(roles.other))).await?;
     succeeds_once(&world, write).await
+}
+
+/// The connection breaks after the batch has committed. The leader restarts, and refuses a copy
+/// while the follower has yet to apply the entry.
+pub(super) async fn refused_copy(world: World) -> Result<(), String> {
+    let Roles { leader, sender, .. } = roles(&world).await?;
+    world.apply_time(sender, LATE / 2);
+    world.messages(MessageFaults { batches: Odds { sever: 1.0, ..Odds::default() }, ..MessageFaults::default() });
+    let write = forward(&world, sender).await;
+    world.heal_network();
+    world.apply_time(sender, Duration::ZERO);
+    world.kill(leader, Kept::All);
+    world.boot(leader);
+    succeeds_once(&world, write).await
+}
+
+/// A full state refuses another write of the same batch. The answer is lost, and the leader hands
+/// over.
+pub(super) async fn half_refused_batch(world: World) -> Result<(), String> {
+    let Roles { leader, sender, other } = roles(&world).await?;
+    world.bound_state(Some(ROOM as u64));
+    world.messages(MessageFaults { batches: Odds { lose_answer: 1.0, ..Odds::default() }, ..MessageFaults::default() });
+    let caller = world.clone();
+    let write = world.spawn_on_client(CALLER, async move {
+        caller.ask(sender, put_beside_large_one).await.map_err(|why| format!("{why:?}"))?
+    });
+    sleep(FORWARDED_WITHIN).await;
+    world.heal_network();
+    world.on_client(ABOVE, transfer(vec![leader], Some(other))).await?;
+    stays_unknown(&world, write).await
+}
+
+/// Makes the write, and in the same batch one that exceeds [`ROOM`].
+async fn put_beside_large_one(service: Service) -> Result<(), String> {
+    let put = |key: &'static str, bytes| {
+        service.write(Txn { then: vec![Op::Put(Put::new(key, vec![0; bytes]))], ..Txn::default() }, None)
+    };
+    let (written, _) = tokio::join!(put(KEY, 0), put("large", 10 * ROOM));
+    written.map(drop).map_err(|error| error.to_string())
 }
 
 /// Waits until the cluster is idle, and assigns the roles.

@@ -100,6 +100,10 @@ bank! {
     MissingPlacementsIgnored = "missing-placements-ignored",
     /// A follower relies on a leader of an earlier version to check its tickets.
     EarlierVersionTrusted = "earlier-version-trusted",
+    /// A follower takes "not the leader", in answer to a batch's copy, for the first one's fate.
+    CopyRefusalCounts = "copy-refusal-counts",
+    /// A leader marks an entry's placements as complete, although a full state has left them out.
+    GapsNotMarked = "gaps-not-marked",
     /// A stale read ignores the smallest revision that the client asked for.
     StaleBehindMinRevision = "stale-behind-min-revision",
     /// A semaphore admits one more owner than it has permits.

@@ -32,6 +32,8 @@ impl Node {
         if has_gaps {
             ringfence_probes::hit(ringfence_probes::marks::ENTRY_WITH_GAPS);
         }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(GapsNotMarked => let has_gaps = false);
         if !has_gaps {
             placements.push(Placement { ticket: issued.ticket, requests: 0..0 });
         }
@@ -105,6 +107,8 @@ impl Node {
             // A refusal of this copy says nothing about the first one.
             match send().await {
                 Ok(replies) => return Ok(replies),
+                #[cfg(madsim)]
+                no @ Err(ForwardError::NotLeader { .. }) if ringfence_probes::plant!(CopyRefusalCounts) => return no,
                 Err(_) if issued.is_undecided() => pause = (pause * 2).min(RESEND_PAUSE_MAX),
                 Err(_) => break,
             }
