@@ -38,6 +38,7 @@ impl Expected {
         match self.bug {
             Bug::CalledFounderFounds => Some("lone-founder"),
             Bug::CandidateSkipsLargePing => Some("two-lose-large-messages"),
+            Bug::StandsOncePerTerm => Some("second-silence"),
             Bug::ReplacedDiskVotes => Some("former-disk"),
             Bug::ReadersVoteNotCompared => Some("former-leader-of-three"),
             Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
@@ -201,6 +202,7 @@ pub const EXPECTED: &[Expected] = expected! {
     LeaderNeverGivesWay, Calm, false, ["progress"];
     SnapshotIsNoProgress, Calm, false, ["progress"];
     CandidateSkipsLargePing, Calm, true, ["scenario"];
+    StandsOncePerTerm, Calm, true, ["scenario"];
     ReplacedDiskVotes, Calm, true, ["scenario"];
     EachRestoreFounds, Calm, true, ["scenario"];
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"];

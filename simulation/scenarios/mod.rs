@@ -36,6 +36,7 @@ mod replication_goes_on;
 mod restore;
 mod restore_everywhere;
 mod second_cluster;
+mod second_silence;
 mod silent_members;
 mod steps;
 mod write_fates;
@@ -204,6 +205,12 @@ pub const ALL: &[Scenario] = &[
         about: "a client's member is killed, frozen or cut off: no call fails, and all goes on within a second",
         plan: || default_timeouts(3),
         script: |world| Box::pin(silent_members::script(world)),
+    },
+    Scenario {
+        name: "second-silence",
+        about: "the followers have each missed their leader once in this term, and still replace it promptly",
+        plan: second_silence::plan,
+        script: |world| Box::pin(second_silence::script(world)),
     },
     Scenario {
         name: "late-batch",

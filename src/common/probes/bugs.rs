@@ -287,6 +287,8 @@ bank! {
     SnapshotIsNoProgress = "snapshot-is-no-progress",
     /// A member stands for election without testing whether its large messages pass.
     CandidateSkipsLargePing = "candidate-skips-large-ping",
+    /// A voter stands only once in a term, although its leader falls silent again.
+    StandsOncePerTerm = "stands-once-per-term",
     /// A member's former disk votes again, although another disk has replaced it.
     ReplacedDiskVotes = "replaced-disk-votes",
     /// Each restored member serves as a cluster of its own, without asking the other members.

@@ -146,6 +146,8 @@ impl SilentLeaderDetector {
         let silence = before.map_or(Duration::ZERO, |last| last.silence + ran(at - last.at));
         let silence = silence.min(heard.silence_of(leader).unwrap_or(Duration::MAX));
         let has_stood = silence >= self.shortest && before.is_some_and(|before| before.has_stood);
+        #[cfg(madsim)]
+        ringfence_probes::plant!(StandsOncePerTerm => let has_stood = before.is_some_and(|before| before.has_stood));
         *last = (vote.committed && leader != *raft.node_id()).then_some(Look { at, vote, silence, has_stood });
         self.trusts_leader.store(last.is_some() && silence < self.shortest, Ordering::Release);
         *last
