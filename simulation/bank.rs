@@ -212,6 +212,7 @@ pub const EXPECTED: &[Expected] = expected! {
     SetInTwoEntries, Sets, false, ["sets"];
     SetTokensUnchecked, Sets, true, ["sets"];
     GrantAfterUnknownRequeue, Sets, false, ["sets", "one_owner", "linearizable_locks"];
+    YieldsUnasked, Sets, false, ["priorities"];
     ReadersVoteNotCompared, Calm, true, ["scenario"];
     ReadersVoteKept, Calm, true, ["scenario"];
     AnyFollowerConfirms, Calm, true, ["scenario"];

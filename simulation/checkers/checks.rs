@@ -183,7 +183,14 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     (
         100,
         Seeds::Of(Profile::Sets),
-        &["max_hold: never early", "max_hold: never late", "priorities", "sets: after the faults", "sets: waits"],
+        &[
+            "max_hold: never early",
+            "max_hold: never late",
+            "priorities",
+            "priorities: without yield_after",
+            "sets: after the faults",
+            "sets: waits",
+        ],
     ),
     (3, Seeds::Of(Profile::Hiccups), &["hiccups"]),
     (10, Seeds::Of(Profile::Hiccups), &["hiccups: elections"]),

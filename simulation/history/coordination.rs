@@ -13,6 +13,8 @@ pub struct Coordination {
     pub holds: Vec<LimitedHold>,
     /// The times at which candidates found that they were the leader, in order of time.
     pub leading: Vec<Leading>,
+    /// The terms of the candidates that have no `yield_after`.
+    pub firm_terms: Vec<FirmTerm>,
     /// The priorities of the candidates that were still campaigning at the end of the calm period.
     pub candidates: Vec<u16>,
     /// The start and end of the calm period that follows all faults. Only two kinds of workers are
@@ -56,4 +58,12 @@ pub struct Leading {
     pub at: Time,
     pub priority: u16,
     pub token: u64,
+}
+
+/// A term of a candidate that has no `yield_after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FirmTerm {
+    pub token: u64,
+    /// The time at which the leader was told to hand over, unless it was shutting down.
+    pub handed_over: Option<Time>,
 }

@@ -20,6 +20,7 @@ use crate::{
 mod change_left_behind;
 mod damaged_disks;
 mod dead_endpoints;
+mod firm_leader;
 mod former_disk;
 mod former_leader;
 mod frozen_leader;
@@ -109,6 +110,12 @@ pub const ALL: &[Scenario] = &[
         about: "a waiter's member falls behind, and most of its client's endpoints are dead",
         plan: three_servers,
         script: |world| Box::pin(dead_endpoints::script(world)),
+    },
+    Scenario {
+        name: "firm-leader",
+        about: "an election's leader without yield_after keeps its term, although a better candidate waits",
+        plan: three_servers,
+        script: |world| Box::pin(firm_leader::script(world)),
     },
     Scenario {
         name: "lone-founder",

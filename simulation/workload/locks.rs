@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Claim, Client, HeldLock, LockGuard, LockMode, Op, Session, Txn};
+use ringfence_client::{Claim, Client, HeldLock, Lock, LockGuard, LockMode, Op, Session, Txn};
 
 use super::{
     Sharing, ended,
@@ -106,12 +106,23 @@ pub(super) fn wanted(worker: &mut Worker) -> Wanted {
     Wanted { lock: name(number), mode }
 }
 
+/// Draws a lock's value, and the options of its own session if it has no shared one.
+pub(super) fn with_options(worker: &mut Worker, lock: Lock, session: Option<&Session>) -> Lock {
+    let lock = worker.maybe(0.3, |worker| worker.value()).into_iter().fold(lock, Lock::value);
+    if let Some(session) = session {
+        return lock.session(session);
+    }
+    let lock = worker.maybe(0.3, |worker| format!("client {}", worker.me())).into_iter().fold(lock, Lock::owner);
+    // The default is long, so an abandoned lock would leave little time for other owners.
+    worker.maybe(0.95, Worker::ttl).into_iter().fold(lock, Lock::ttl)
+}
+
 /// Tries to take a lock. Returns `None` if another session holds the lock, or if the worker gives
 /// up waiting.
 async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Option<LockGuard> {
     let only_if_free = worker.chance(0.25);
-    let lock = testbed::marked(worker.client().lock(&wanted.lock).mode(wanted.lock_mode()), wanted.mode);
-    let lock = if let Some(session) = session { lock.session(session) } else { lock.ttl(worker.ttl()) };
+    let lock = worker.client().lock(&wanted.lock).mode(wanted.lock_mode());
+    let lock = testbed::marked(with_options(worker, lock, session), wanted.mode);
     let subject = session.map_or(0, Session::id);
     let action = Action::claim(&wanted.lock, wanted.mode, subject, only_if_free);
     let attempts = Attempts::new(subject);

@@ -181,6 +181,11 @@ impl Worker {
         self.rng.random_bool(probability.clamp(0.0, 1.0))
     }
 
+    /// Draws an option's value with this probability, and otherwise leaves the option out.
+    pub(super) fn maybe<T>(&mut self, probability: f64, draw: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        self.chance(probability).then(|| draw(self))
+    }
+
     /// Draws the protocol of the next call: etcd's, or ours.
     #[cfg(madsim)]
     pub(super) fn draws_etcd(&mut self) -> bool {

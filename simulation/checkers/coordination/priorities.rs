@@ -1,9 +1,13 @@
 //! If all candidates have priorities and yield to candidates with a better priority, then the best
-//! candidate becomes leader after the faults end, and keeps its leadership.
+//! candidate becomes leader after the faults end, and keeps its leadership. A leader without
+//! `yield_after` never gives way.
 
 use crate::{
     checkers::{Findings, facts::Facts},
-    history::{SECOND, Time, coordination::Leading},
+    history::{
+        SECOND, Time,
+        coordination::{FirmTerm, Leading},
+    },
 };
 
 /// The best candidate must be the leader for at least this long at the end of the calm period that
@@ -13,6 +17,20 @@ const STAYS_FOR: Time = 10 * SECOND;
 const SAMPLE_GAP_MAX: Time = SECOND;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    firm_terms(facts, findings);
+    best_leads(facts, findings);
+}
+
+fn firm_terms(facts: &Facts<'_>, findings: &mut Findings) {
+    for FirmTerm { token, handed_over } in &facts.history.coordination.firm_terms {
+        findings.judged("priorities: without yield_after");
+        if let Some(at) = handed_over {
+            findings.broken(*at, format!("the leader with token {token} gave way, although it has no yield_after"));
+        }
+    }
+}
+
+fn best_leads(facts: &Facts<'_>, findings: &mut Findings) {
     let coordination = &facts.history.coordination;
     let (Some((_, until)), Some(best)) = (coordination.calm, coordination.candidates.iter().max()) else { return };
     findings.judged("priorities");
@@ -32,7 +50,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use super::{SECOND, check};
+    use super::{FirmTerm, SECOND, check};
     use crate::{
         checkers::hand::*,
         history::{History, coordination::Leading},
@@ -55,5 +73,16 @@ mod tests {
         rejects(check, &led(|_| Some((1, 5))), "priority 1 leads");
         rejects(check, &led(|second| Some((2, second / 25))), "lost token");
         rejects(check, &led(|second| (second < 25).then_some((2, 6))), "no candidate leads");
+    }
+
+    #[test]
+    fn a_leader_without_yield_after_must_not_give_way() {
+        let term = |handed_over| {
+            let mut history = calls(vec![]);
+            history.coordination.firm_terms.push(FirmTerm { token: 5, handed_over });
+            history
+        };
+        accepts(check, &term(None));
+        rejects(check, &term(Some(SECOND)), "gave way");
     }
 }

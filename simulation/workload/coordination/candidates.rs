@@ -1,16 +1,20 @@
 //! Candidates with priorities. A waiting candidate lets higher-ranked candidates go first, and a
-//! leader yields to a higher-ranked candidate.
+//! leader with `yield_after` yields to a higher-ranked candidate.
 
-use std::{sync::Mutex, time::Duration};
+use std::{future::pending, sync::Mutex, time::Duration};
 
 use ringfence_client::{Client, Error, Term, WorkError};
 use ringfence_probes::hit;
 use tokio::time::sleep;
 
-use super::{calm::new_client, marks};
+use super::{calm::new_client, marks, options::Options};
 use crate::{
-    history::{Answer, Ended, Mode, Time, coordination::Leading},
+    history::{
+        Answer, Ended, Mode, Time,
+        coordination::{FirmTerm, Leading},
+    },
     workload::{
+        Stop,
         elections::{self, stood},
         worker::Worker,
     },
@@ -25,18 +29,22 @@ struct Candidacy<'a> {
     worker: &'a Worker,
     client: Client,
     election: String,
-    priority: u16,
-    yield_after: Duration,
+    /// If false, it campaigns with a `Candidate`.
+    has_latch: bool,
+    options: Options,
+    /// Signals the end of the time that `until` sets.
+    shutdown: Stop,
 }
 
-/// A worker that campaigns with a priority, in elections whose other candidates may have no
-/// priority.
+/// A worker that campaigns with any options, in the elections that other workers use too.
 pub(in crate::workload) async fn ranked_candidate(mut worker: Worker) {
     while !worker.stopped() {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));
-        let (client, priority) = (worker.client(), worker.below(4) as u16);
-        let (yield_after, life) = (worker.time(1.0, 1_000.0), worker.time(500.0, 15_000.0));
-        let candidacy = Candidacy { worker: &worker, client, election, priority, yield_after };
+        let client = worker.client();
+        let has_latch = worker.chance(0.3);
+        let options = Options::draw(&mut worker);
+        let life = worker.time(500.0, 15_000.0);
+        let candidacy = Candidacy { worker: &worker, client, election, has_latch, options, shutdown: Stop::new() };
         worker.stop().or(tokio::time::timeout(life, candidacy.campaign())).await;
         worker.pause().await;
     }
@@ -48,11 +56,15 @@ pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
     let (stop, over) = (worker.stop(), worker.common.calm_over.clone());
     loop {
         let (client, outdated) = new_client(&worker);
-        let (yield_after, life) = (worker.time(1.0, 1_000.0), worker.time(500.0, 15_000.0));
-        let candidacy = Candidacy { worker: &worker, client, election: CONTEST.to_owned(), priority, yield_after };
+        let yield_after = Some(worker.time(1.0, 1_000.0));
+        let options = Options { priority: Some(priority), ttl: Some(TTL), yield_after, ..Options::default() };
+        let life = worker.time(500.0, 15_000.0);
+        let election = CONTEST.to_owned();
+        let has_latch = priority.is_multiple_of(2);
+        let candidacy = Candidacy { worker: &worker, client, election, has_latch, options, shutdown: Stop::new() };
         let leaves = async {
             if stop.or(sleep(life)).await.is_none() {
-                std::future::pending::<()>().await;
+                pending::<()>().await;
             }
         };
         tokio::select! {
@@ -70,21 +82,22 @@ pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
 impl Candidacy<'_> {
     /// Campaigns again and again: with a `LeaderLatch`, or with a `Candidate`.
     async fn campaign(&self) {
-        match self.priority % 2 {
-            0 => self.with_latch().await,
-            _ => self.with_work().await,
+        match self.has_latch {
+            true => self.with_latch().await,
+            false => self.with_work().await,
         }
         sleep(POLL_INTERVAL).await;
     }
 
     async fn with_latch(&self) {
         let since = Mutex::new(self.worker.recorder().now());
-        let latch = self.client.latch(&self.election).priority(self.priority).ttl(TTL).start();
+        let latch = self.options.of_latch(self.client.latch(&self.election)).start();
+        let yield_after = self.options.yield_after;
         while let Ok(term) = latch.wait_for_term().await {
             tokio::select! {
                 biased;
                 _ = self.lead(term, &since) => {}
-                Ok(_) = latch.successor(self.yield_after) => {
+                Ok(_) = latch.successor(yield_after.unwrap_or_default()), if yield_after.is_some() => {
                     hit(marks::YIELDED);
                     drop(latch.step_down().await);
                 }
@@ -94,8 +107,15 @@ impl Candidacy<'_> {
 
     async fn with_work(&self) {
         let since = Mutex::new(self.worker.recorder().now());
-        let candidate = self.client.election(&self.election).candidate().priority(self.priority).ttl(TTL);
-        drop(candidate.yield_after(self.yield_after).while_leading(|term| self.lead(term, &since)).await);
+        let mut candidate = self.options.of_candidate(self.client.election(&self.election).candidate());
+        if let Some(time) = self.options.until {
+            let shutdown = self.shutdown.clone();
+            candidate = candidate.until(async move {
+                sleep(time).await;
+                shutdown.stop();
+            });
+        }
+        drop(candidate.while_leading(|term| self.lead(term, &since)).await);
     }
 
     /// Leads until the term ends or is handed over. The term's claim was made after `since`.
@@ -104,13 +124,19 @@ impl Candidacy<'_> {
         let token = term.token();
         let since = std::mem::replace(&mut *since.lock().expect("no holder panics"), recorder.now());
         stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
+        let record = || recorder.push(|all| &mut all.coordination.firm_terms, FirmTerm { token, handed_over: None });
+        let firm_term = self.options.yield_after.is_none().then(record);
         while recorder.belief(self.worker.me(), &self.election, Mode::Exclusive, token, || term.is_valid()) {
-            if self.election == CONTEST {
-                let leading = Leading { at: recorder.now(), priority: self.priority, token };
+            if let (CONTEST, Some(priority)) = (&*self.election, self.options.priority) {
+                let leading = Leading { at: recorder.now(), priority, token };
                 recorder.add(|history| history.coordination.leading.push(leading));
             }
             if let Err(error @ Error::HandedOver { .. }) = term.sleep(POLL_INTERVAL).await {
-                hit(marks::YIELDED);
+                match firm_term {
+                    _ if self.shutdown.stopped() => {}
+                    Some(recorded) => recorded.update(|term, now| term.handed_over = Some(now)),
+                    None => hit(marks::YIELDED),
+                }
                 return Err(error.into());
             }
         }

@@ -10,6 +10,7 @@ mod calm;
 mod candidates;
 mod hung;
 pub mod marks;
+mod options;
 mod resumed_sets;
 mod sets;
 

@@ -10,7 +10,7 @@ use super::{calm::new_client, marks};
 use crate::{
     history::{Action, Answer, Ended, Mode, OpenCall, Recorded, coordination::SetCall},
     workload::{
-        locks::{Wanted, fenced_put, wanted},
+        locks::{Wanted, fenced_put, wanted, with_options},
         worker::Worker,
     },
 };
@@ -62,10 +62,7 @@ pub(in crate::workload) async fn set_locker(mut worker: Worker) {
 
 async fn one_turn(worker: &mut Worker, session: Option<&Session>) {
     let (locks, client) = (draw(worker), worker.client());
-    let set = match session {
-        Some(session) => build(&client, &locks).session(session),
-        None => build(&client, &locks).ttl(worker.ttl()),
-    };
+    let set = with_options(worker, build(&client, &locks), session);
     let set = if worker.chance(0.3) { set.wait(worker.time(20.0, 5_000.0)) } else { set };
     let (only_if_free, patience) = (worker.chance(0.2), worker.time(200.0, 15_000.0));
     let open = OpenSet::begin(worker, &locks, session.map_or(0, Session::id));

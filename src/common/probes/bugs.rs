@@ -311,6 +311,8 @@ bank! {
     /// A member reports a lock set as granted although its attempt to requeue the set had an
     /// unknown outcome.
     GrantAfterUnknownRequeue = "grant-after-unknown-requeue",
+    /// A candidate without `yield_after` yields to a higher priority at once.
+    YieldsUnasked = "yields-unasked",
     /// A leader takes a follower's request as a confirmation, whatever its vote.
     ReadersVoteNotCompared = "readers-vote-not-compared",
     /// The vote in a follower's request also confirms later reads.

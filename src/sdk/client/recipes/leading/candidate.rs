@@ -343,7 +343,10 @@ impl Candidate {
             sleep(self.grace.unwrap_or(usual_grace)).await;
         };
         let for_successor = async {
-            let Some(after) = self.yield_after else { return pending().await };
+            let yield_after = self.yield_after;
+            #[cfg(madsim)]
+            ringfence_probes::plant!(YieldsUnasked => let yield_after = yield_after.or(Some(Duration::ZERO)));
+            let Some(after) = yield_after else { return pending().await };
             let usual_grace = lock.outranked(after).await;
             lock.begin_hand_over();
             sleep(self.grace.unwrap_or(usual_grace)).await;
