@@ -87,6 +87,24 @@ async fn a_caller_that_renews_its_leases_in_turn_loses_none_beside_many_sessions
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_prompt_renewal_ends_the_window_that_another_has_opened() {
+    // It arrives within the gap after the previous batch, or after that.
+    for arrives in [PROMPT_GAP / 2, PROMPT_GAP * 2] {
+        let cluster = with_sessions(2000, PLENTY);
+        let began = Instant::now();
+        assert!(cluster.proposer.renew(vec![SessionId(1)], 0).await.is_ok());
+        let prompt = async {
+            sleep(arrives).await;
+            cluster.proposer.renew_with(vec![SessionId(3)], 0, Urgency::Prompt).await
+        };
+        let (background, prompt) = tokio::join!(cluster.proposer.renew(vec![SessionId(2)], 0), prompt);
+        assert!(background.is_ok() && prompt.is_ok());
+        assert_eq!(began.elapsed(), arrives.max(PROMPT_GAP));
+        assert_eq!(renewed(&cluster), [vec![1], vec![2, 3]]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn prompt_renewals_make_fifty_entries_a_second() {
     let cluster = with_sessions(2000, PLENTY);
     let mut asked = Vec::new();
