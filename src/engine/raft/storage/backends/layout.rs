@@ -165,11 +165,15 @@ mod tests {
 
     /// A link to itself fails each look-up, as a file on a failed disk does.
     #[test]
-    fn a_file_that_cant_be_looked_up_fails_the_reload() {
+    fn each_file_that_cant_be_looked_up_fails_the_reload() {
         let home = tempfile::tempdir().unwrap();
         let paths = Paths::new(home.path());
-        reload_all(&paths).unwrap();
-        std::os::unix::fs::symlink(paths.marker(), paths.marker()).unwrap();
-        reload_all(&paths).unwrap_err();
+        fs::create_dir(paths.log().folder).unwrap();
+        for file in [paths.marker(), paths.tail(), paths.log().db(), paths.log().conf()] {
+            reload_all(&paths).unwrap();
+            std::os::unix::fs::symlink(&file, &file).unwrap();
+            assert!(reload_all(&paths).is_err(), "{} wasn't reloaded", file.display());
+            fs::remove_file(file).unwrap();
+        }
     }
 }

@@ -125,6 +125,29 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
     }
 }
 
+/// A member names its own snapshots only after their sync, so such a file is an operator's copy.
+#[test]
+fn a_snapshot_that_only_the_page_cache_has_is_refused() {
+    let disk = MemoryDisk::new();
+    let files = Arc::new(disk.open());
+    let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+    snapshots.write(&meta(1), &state(1)).unwrap();
+    snapshots.write(&meta(2), &state(2)).unwrap();
+    let newest = files.list().unwrap().into_iter().max().unwrap();
+    let bytes = contents(&*files, &newest);
+
+    let mut copy = files.create(&newest).unwrap();
+    copy.write_all(&bytes).unwrap();
+    disk.fail_syncs(true);
+    copy.sync().unwrap_err();
+    disk.fail_syncs(false);
+    assert_eq!(contents(&*files, &newest), bytes, "the cache has it");
+
+    let (snapshots, refused) = Snapshots::open(files, CLUSTER).unwrap();
+    assert_eq!(Vec::from_iter(refused.into_iter().map(|(name, _)| name)), [newest]);
+    assert_eq!(snapshots.current().unwrap().0, meta(1));
+}
+
 #[test]
 fn a_received_snapshot_counts_only_once_installed() {
     for (files, _directory) in both() {
