@@ -9,9 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use ringfence_proto::v1;
 use tokio::{
-    sync::{Semaphore, SemaphorePermit, oneshot},
+    sync::{Notify, Semaphore, SemaphorePermit, oneshot},
     time::{Instant, timeout},
 };
 
@@ -21,6 +22,7 @@ use super::{
     commands::RenewerCommand,
     lease::Lease,
     loss::Loss,
+    numbers::Numbers,
 };
 use crate::{
     call::{Error, Failure, Moment, Pulse, Result, Safety, SessionId},
@@ -85,9 +87,9 @@ pub struct Session {
 struct Inner {
     client: Client,
     lease: Arc<Lease>,
-    /// The sequence number of the last write.
-    last_write: AtomicU64,
-    /// Limits writes in flight, so that the cluster still remembers each reply for a retry.
+    numbers: Mutex<Numbers>,
+    /// Wakes the writes that wait for a slower one, whose number the cluster must not forget.
+    write_ended: Notify,
     writes: Semaphore,
     /// The close request was sent or queued, or the session was left to expire.
     closed: AtomicBool,
@@ -135,7 +137,8 @@ impl Client {
             inner: Arc::new(Inner {
                 client: self.clone(),
                 lease: self.begin_lease(id, ttl_ms, sent, self.pulses()),
-                last_write: AtomicU64::new(0),
+                numbers: Mutex::default(),
+                write_ended: Notify::new(),
                 writes: Semaphore::new(WRITES_IN_FLIGHT_MAX),
                 closed: AtomicBool::new(false),
                 releases_queued: Arc::default(),
@@ -322,18 +325,36 @@ impl Session {
     pub(crate) async fn number_write(&self) -> Result<WriteNumber<'_>> {
         let lost = Error::SessionLost { session: self.id() };
         let permit = self.inner.writes.acquire().await.map_err(|_| lost.clone())?;
-        if !self.is_valid() {
-            return Err(lost);
+        loop {
+            let ended = self.inner.write_ended.notified();
+            if !self.is_valid() {
+                return Err(lost);
+            }
+            if let Some(sequence) = self.inner.numbers.lock().take() {
+                let id = v1::RequestId { session_id: self.id(), sequence };
+                return Ok(WriteNumber { id, session: &self.inner, _permit: permit });
+            }
+            tokio::select! {
+                biased;
+                () = ended => {}
+                _ = self.lost() => {}
+            }
         }
-        let sequence = self.inner.last_write.fetch_add(1, Ordering::Relaxed) + 1;
-        Ok(WriteNumber { id: v1::RequestId { session_id: self.id(), sequence }, _permit: permit })
     }
 }
 
 /// The sequence number of a write in flight. The cluster uses the number to recognize retries.
 pub(crate) struct WriteNumber<'a> {
     pub(crate) id: v1::RequestId,
+    session: &'a Inner,
     _permit: SemaphorePermit<'a>,
+}
+
+impl Drop for WriteNumber<'_> {
+    fn drop(&mut self) {
+        self.session.numbers.lock().end(self.id.sequence);
+        self.session.write_ended.notify_waiters();
+    }
 }
 
 impl Inner {

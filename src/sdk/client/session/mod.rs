@@ -12,6 +12,7 @@ mod handle;
 mod lease;
 mod limit;
 mod loss;
+mod numbers;
 mod opening;
 mod renewer;
 mod schedule;

@@ -1,6 +1,6 @@
 //! The sessions that number plain writes, and the numbers that are open in each.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use futures::future::Shared;
 use parking_lot::Mutex;
@@ -10,11 +10,9 @@ use tokio::{
     time::Instant,
 };
 
-use super::{cleanup::CleanupGuard, lease::Lease, loss::Loss};
+use super::{cleanup::CleanupGuard, lease::Lease, loss::Loss, numbers::Numbers};
 use crate::call::{Plan, Result, Safety, Toward};
 
-/// The cluster remembers this many numbers of a session.
-const WINDOW: u64 = 64;
 /// Further writes wait in the client, as they would for their link.
 const OPEN_MAX: usize = 2048;
 
@@ -67,7 +65,7 @@ impl Window {
     }
 
     pub(super) fn last_number(&self) -> u64 {
-        self.numbers.lock().last
+        self.numbers.lock().last()
     }
 
     /// Where the session's next call goes.
@@ -79,25 +77,6 @@ impl Window {
 impl Drop for Window {
     fn drop(&mut self) {
         self.lease.end(Loss::Closed);
-    }
-}
-
-#[derive(Debug, Default)]
-struct Numbers {
-    last: u64,
-    open: BTreeSet<u64>,
-}
-
-impl Numbers {
-    /// Takes the next number, unless the cluster would then forget an open one.
-    fn take(&mut self) -> Option<u64> {
-        let next = self.last + 1;
-        if self.open.first().is_some_and(|oldest| next - oldest >= WINDOW) {
-            return None;
-        }
-        self.last = next;
-        self.open.insert(next);
-        Some(next)
     }
 }
 
@@ -126,24 +105,6 @@ impl PlainNumber {
 
 impl Drop for PlainNumber {
     fn drop(&mut self) {
-        self.window.numbers.lock().open.remove(&self.id.sequence);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_slow_write_holds_the_window_back() {
-        let mut numbers = Numbers::default();
-        let slow = numbers.take().unwrap();
-        for expected in 2..=WINDOW {
-            assert_eq!(numbers.take(), Some(expected));
-            numbers.open.remove(&expected);
-        }
-        assert_eq!(numbers.take(), None);
-        numbers.open.remove(&slow);
-        assert_eq!(numbers.take(), Some(WINDOW + 1));
+        self.window.numbers.lock().end(self.id.sequence);
     }
 }

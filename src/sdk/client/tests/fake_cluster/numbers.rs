@@ -62,6 +62,24 @@ async fn writes_that_run_ahead_of_an_open_one_use_another_session() {
 }
 
 #[tokio::test]
+async fn a_sessions_writes_wait_before_the_cluster_would_forget_an_open_one() {
+    let (fake, nodes, client) = connected().await;
+    let kv = client.open_session(Default::default()).await.unwrap().kv();
+    faults(&nodes[..1], "put", [Fault::Hang]);
+    let mut slow = Box::pin(kv.put("slow", "1"));
+    tokio::select! {
+        biased;
+        () = until(&fake, |_| calls(&nodes, "put") > 0) => {}
+        _ = &mut slow => panic!("the write has ended"),
+    }
+    for _ in 0..63 {
+        kv.put("a", "1").await.unwrap();
+    }
+    let (ahead, slow) = tokio::try_join!(kv.put("a", "1"), slow).unwrap();
+    assert!(slow.revision < ahead.revision);
+}
+
+#[tokio::test]
 async fn without_a_session_a_write_is_sent_once() {
     let (fake, nodes, client) = connected().await;
     faults(&nodes, "open", repeat_n(Fault::Refuse(status(Code::ResourceExhausted, "STATE_FULL")), 100));
