@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext
 
 from drivers import Driver, Stage
+from frozen import YOUNG_S
 from scenarios import BOTH
 from testbed import Failed, same, until
 from victims import DEATHS, Victims
@@ -115,6 +116,8 @@ class Trial:
         member, how, is_busy = chance.randrange(3), chance.choice(DEATHS), chance.random() < 0.5
         self.queue(job, chance.choice(BOTH), chance.uniform(0.3, 0.8))
         role = "leader" if self.members.leader() == member else "follower"
+        if role == "leader" and not is_busy:
+            time.sleep(YOUNG_S)  # Waiters are at the leader.
         self.seconds = {}
         self.deaths.append((f"{role} {how}", self.seconds))
         with ExitStack() as revival, self.writing() if is_busy else nullcontext():
