@@ -143,17 +143,28 @@ func TestTheClientTriesEachAddressAndKeepsThemWithoutANameServer(t *testing.T) {
 	must(client.KV().Get(t.Context(), "key"))
 }
 
+func relay(near net.Conn, address string) {
+	defer near.Close()
+	if far, err := net.Dial("tcp", address); err == nil {
+		defer far.Close()
+		go io.Copy(near, far)
+		io.Copy(far, near)
+	}
+}
+
 func TestTheClientDialsAgainWhileAConnectionIsSilent(t *testing.T) {
 	server, balancer := ringfencetest.Start(t), listen(t, "127.0.0.1:0")
 	client := server.Client(ringfence.WithEndpoints(balancer.Addr().String()))
 	silent := must(balancer.Accept())
 	defer silent.Close()
-	near, far := must(balancer.Accept()), must(net.Dial("tcp", server.Endpoint()))
-	defer near.Close()
-	defer far.Close()
+	second := must(balancer.Accept())
 	silent.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 	is(t, errorOf(io.ReadAll(silent)), os.ErrDeadlineExceeded)
-	go io.Copy(near, far)
-	go io.Copy(far, near)
+	// On a busy machine, the client may replace the second connection before it has an answer.
+	go func() {
+		for near, err := second, error(nil); err == nil; near, err = balancer.Accept() {
+			go relay(near, server.Endpoint())
+		}
+	}()
 	must(client.KV().Put(t.Context(), "key", nil))
 }
