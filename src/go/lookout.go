@@ -78,15 +78,21 @@ func (l *lookout) run() {
 func (l *lookout) check() bool {
 	ctx, cancel := context.WithCancel(l.route.ctx)
 	defer cancel()
-	verdict := make(chan bool, 1)
-	l.router.helpers.Go(func() { verdict <- l.ping(ctx) })
+	floor, answers := l.route.history.revision.Load(), make(chan *finding, 1)
+	l.router.helpers.Go(func() { answers <- l.ping(ctx) })
 	var passes <-chan pass
 	// The member's silence, and its length at which the grace ends, or 0.
 	var silence, limit time.Duration
-	for signs := l.route.signsOfLife.Load(); ; {
+	signsBefore := l.route.signsOfLife.Load()
+	for signs := signsBefore; ; {
 		select {
-		case isHealthy := <-verdict:
-			return isHealthy
+		case answer := <-answers:
+			// A member that still shows life is only slow. A survey would add to its load.
+			if status.Code(answer.err) == codes.DeadlineExceeded {
+				return signs != signsBefore && silence < pingInterval/2
+			}
+			return answer.err == nil && answer.Leader == l.chosen.Leader &&
+				answer.Header.GetRevision() >= floor && l.route.accept(answer.Header) == nil
 		case <-l.router.doubts:
 			return false
 		case other := <-passes:
@@ -108,16 +114,14 @@ func (l *lookout) check() bool {
 	}
 }
 
-// ping reports whether the member shows a majority, under the same leader and in the same history.
-func (l *lookout) ping(ctx context.Context) bool {
+// ping asks the member to show a majority, on a second connection if a transfer is in the way.
+func (l *lookout) ping(ctx context.Context) *finding {
 	via := l.route
-	floor := via.history.revision.Load()
 	answer := probe(ctx, via.link, via.conn, true, pingInterval)
 	if status.Code(answer.err) == codes.DeadlineExceeded && via.traffic.isBusy(pingInterval) {
 		answer = probe(ctx, via.link, via.bypass, true, probeTimeout)
 	}
-	return answer.err == nil && answer.Leader == l.chosen.Leader &&
-		answer.Header.GetRevision() >= floor && via.accept(answer.Header) == nil
+	return answer
 }
 
 // A pass is the answer of another member that has shown a majority.

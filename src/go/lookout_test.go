@@ -84,7 +84,7 @@ func TestASlowLeaderKeepsItsCallsAndTheChecksEnd(t *testing.T) {
 func TestAnyAnswerIsASignOfLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, follower, client := startFakes(t)
-		leader.checkDelay.Store(int64(900 * time.Millisecond))
+		leader.checkDelay.Store(int64(2 * time.Second))
 		leader.readDelay.Store(int64(250 * time.Millisecond))
 		var readers sync.WaitGroup
 		for range 50 {

@@ -52,6 +52,7 @@ final class Check implements AutoCloseable {
 
   /** Returns whether the member is healthy. Ends the route if another has won an election. */
   boolean passes(BooleanSupplier isAbandoned) throws InterruptedException {
+    final long signsBefore = signsOfLife;
     boolean asksOthers = false;
     for (Limit step = Limit.of(STEP); !ping.isDone(); ) {
       if (step.isOver()) {
@@ -64,8 +65,11 @@ final class Check implements AutoCloseable {
         witnesses.forEach(Witness::poll);
       }
       boolean isGraceOver = silenceMs >= silenceMsMax && !route.link().traffic.isBusy(STALL_MAX);
-      if (isAbandoned.getAsBoolean() || isGraceOver || pingLimit.isOver() && !triesBypass()) {
+      if (isAbandoned.getAsBoolean() || isGraceOver) {
         return false;
+      } else if (pingLimit.isOver() && !triesBypass()) {
+        // A member that still shows life is only slow. A survey would add to its load.
+        return signsOfLife != signsBefore && silenceMs < Router.PING_INTERVAL.toMillis() / 2;
       }
       wakeUps.tryAcquire(step.nanosLeft(), TimeUnit.NANOSECONDS);
     }
