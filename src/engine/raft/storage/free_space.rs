@@ -104,8 +104,8 @@ impl FreeSpace {
         self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.reserve / 8))
     }
 
-    /// Like [`FreeSpace::holds_snapshot`], for a snapshot that begins now. That ends a loan, because
-    /// the purge after this snapshot needs room too.
+    /// Like [`FreeSpace::holds_snapshot`], for a snapshot that begins now. That ends a loan,
+    /// because the purge after this snapshot needs room too.
     pub async fn admits_snapshot(&self, bytes: u64) -> bool {
         // The last check may be from before the previous snapshot.
         if self.is_bounded() {
