@@ -90,7 +90,8 @@ impl Connections {
             None if !is_isolated => numbered_writes().map_err(Error::from)?,
             given => given.unwrap_or(true),
         };
-        let mut builder = login.builder(&settings).map_err(Error::from)?.without_lease_thread().numbered_writes(numbered);
+        let mut builder =
+            login.builder(&settings).map_err(Error::from)?.without_lease_thread().numbered_writes(numbered);
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }
@@ -145,7 +146,7 @@ fn describe(settings: Settings, login: Login, numbered: bool) -> Value {
         ("credentials", path(settings.token_file().filter(|_| login.user.is_none()))),
         ("user", login.user.into()),
         ("passwordFile", path(login.password_file)),
-        ("numberedWrites", numbered.into()),
+        ("numberedWrites", Value::Bool(numbered)),
         ("cacert", path(settings.cacert)),
         ("cert", path(settings.cert)),
         ("certKey", path(settings.cert_key)),
