@@ -19,7 +19,8 @@ const ROUNDS: usize = 4;
 
 pub(super) fn plan() -> Plan {
     let election_timeout_ms_min = SHORTEST.as_millis() as u64;
-    Plan { election_timeout_ms_min, election_timeout_ms_max: LONGEST.as_millis() as u64, ..super::three_servers() }
+    let election_timeout_ms_max = LONGEST.as_millis() as u64;
+    Plan { clients: 3, election_timeout_ms_min, election_timeout_ms_max, ..Plan::default() }
 }
 
 pub(super) async fn script(world: World) -> Result<(), String> {
