@@ -80,6 +80,25 @@ mod tests {
     }
 
     #[test]
+    fn only_the_tickets_of_the_newest_term_are_counted() {
+        let copies = Copies::default();
+        let twice = |term| [(); 2].map(|()| copies.admits(Ticket { term, ..ticket(11) }, 10, &[]));
+        assert_eq!(twice(0), [true, true], "nobody resends an unchecked ticket");
+        assert_eq!(twice(5), [true, false]);
+        assert_eq!(twice(6), [true, false]);
+        assert_eq!(twice(5), [true, true], "the proposer refuses these");
+        assert_eq!(twice(6), [false, false]);
+    }
+
+    #[test]
+    fn a_late_ticket_closes_no_later_one() {
+        let copies = Copies::default();
+        assert!(copies.admits(ticket(13), 10, &[2, 1]));
+        assert!(copies.admits(ticket(11), 10, &[]));
+        assert!(copies.admits(ticket(12), 10, &[]));
+    }
+
+    #[test]
     fn a_restarted_sender_begins_anew_and_its_former_copies_stay_refused() {
         let copies = Copies::default();
         assert!(copies.admits(ticket(21), 20, &[]));
