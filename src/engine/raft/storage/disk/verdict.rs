@@ -101,3 +101,61 @@ impl Contents<'_> {
         if is_unused && !has_followed { Verdict::Empty } else { Verdict::Whole }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{tests::fixtures::log_id, types::Vote};
+
+    /// A log with these last, purged and committed indexes.
+    fn log(last: Option<u64>, purged: Option<u64>, committed: Option<u64>) -> Scan {
+        let mut log = Scan::default();
+        [log.last, log.purged, log.committed] = [last, purged, committed].map(|index| Some(log_id(1, index?)));
+        log
+    }
+
+    /// `takes_part` is `None` for a log without an identity.
+    fn judge(takes_part: Option<bool>, log: &Scan, covered: Option<u64>) -> &'static str {
+        let identity = takes_part.map(|takes_part| Identity { takes_part, ..Identity::default() });
+        match (Contents { identity: identity.as_ref(), log, covered, unreadable: None }).verdict(Path::new("data")) {
+            Verdict::Whole => "whole",
+            Verdict::Empty => "empty",
+            Verdict::Refused(_) => "refused",
+        }
+    }
+
+    #[test]
+    fn a_log_is_empty_only_if_it_has_nothing_and_never_took_part() {
+        let unused = Scan::default();
+        let verdicts = [None, Some(false), Some(true)].map(|takes_part| judge(takes_part, &unused, None));
+        assert_eq!(verdicts, ["empty", "empty", "whole"]);
+        let mut voted = Scan::default();
+        voted.vote = Some(Vote::new(1, 2));
+        for used in [voted, log(Some(1), None, None)] {
+            assert_eq!([None, Some(false)].map(|takes_part| judge(takes_part, &used, None)), ["refused", "whole"]);
+        }
+    }
+
+    #[test]
+    fn a_snapshot_beside_an_empty_log_needs_a_member_that_has_followed() {
+        let mut empty = Scan::default();
+        let verdicts = [None, Some(false), Some(true)].map(|takes_part| judge(takes_part, &empty, Some(5)));
+        assert_eq!(verdicts, ["refused", "refused", "whole"]);
+        empty.vote = Some(Vote::new_committed(1, 2));
+        assert_eq!(judge(Some(false), &empty, Some(5)), "whole");
+    }
+
+    #[test]
+    fn a_snapshot_must_cover_the_purged_entries() {
+        let verdicts = [None, Some(4), Some(5), Some(6)].map(|end| judge(Some(true), &log(None, Some(5), None), end));
+        assert_eq!(verdicts, ["refused", "refused", "whole", "whole"]);
+    }
+
+    #[test]
+    fn the_log_or_a_snapshot_must_hold_the_committed_entry() {
+        for (end, verdict) in [(4, "refused"), (5, "whole"), (6, "whole")] {
+            assert_eq!(judge(Some(true), &log(Some(end), None, Some(5)), None), verdict);
+            assert_eq!(judge(Some(true), &log(Some(1), None, Some(5)), Some(end)), verdict);
+        }
+    }
+}

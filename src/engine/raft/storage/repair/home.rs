@@ -160,3 +160,7 @@ fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
     give_to_owner(path)?;
     file.sync_all()
 }
+
+#[cfg(test)]
+#[path = "home_tests.rs"]
+mod tests;

@@ -1,0 +1,61 @@
+use super::*;
+use crate::tests::fixtures::scratch;
+
+#[test]
+fn a_new_folder_gets_a_name_that_is_free() {
+    let mut taken = Vec::new();
+    for _ in 0..3 {
+        taken.push(folder_name(SystemTime::UNIX_EPOCH, &taken));
+    }
+    assert_eq!(taken, ["1970-01-01T00-00-00Z", "1970-01-01T00-00-00Z.2", "1970-01-01T00-00-00Z.3"]);
+}
+
+#[test]
+fn the_member_file_is_replaced_and_removed() {
+    let directory = scratch();
+    let home = Paths::new(directory.path());
+    for bytes in [None, Some(&b"first"[..]), Some(b"second"), None] {
+        home.write_member_file(bytes).unwrap();
+        assert_eq!(home.read_member_file().unwrap().as_deref(), bytes);
+    }
+}
+
+/// A link to itself fails each look-up, as a file on a failed disk does.
+#[test]
+fn a_file_that_cant_be_read_is_not_missing() {
+    let directory = scratch();
+    let home = Paths::new(directory.path());
+    std::os::unix::fs::symlink(home.damaged(), home.damaged()).unwrap();
+    home.evidence().unwrap_err();
+}
+
+#[test]
+fn data_behind_a_link_is_not_movable() {
+    let (directory, elsewhere) = (scratch(), scratch());
+    let home = Paths::new(directory.path());
+    assert!(home.is_movable().unwrap());
+    std::os::unix::fs::symlink(elsewhere.path(), home.snapshots()).unwrap();
+    assert!(!home.is_movable().unwrap());
+}
+
+#[test]
+fn the_files_move_beside_their_note_and_overwrite_nothing() {
+    let directory = scratch();
+    let home = Paths::new(directory.path());
+    fs::create_dir(home.snapshots()).unwrap();
+    fs::write(home.snapshots().join("kept"), "").unwrap();
+    assert_eq!(home.remains(&[]).unwrap(), (vec!["kept".to_owned()], Vec::new()));
+    fs::write(home.marker(), "old").unwrap();
+    assert_eq!(home.evidence().unwrap(), None);
+
+    home.begin_evidence("first", "a bit has flipped").unwrap();
+    home.move_aside("first").unwrap();
+    assert_eq!(home.evidence().unwrap(), Some(vec!["first".to_owned()]));
+    let place = Paths::new(&home.damaged().join("first"));
+    assert_eq!(fs::read_to_string(place.directory.join(NOTE)).unwrap(), "a bit has flipped\n");
+    assert!(place.snapshots().join("kept").exists() && !home.snapshots().exists());
+
+    fs::write(home.marker(), "new").unwrap();
+    home.move_aside("first").unwrap_err();
+    assert_eq!(fs::read_to_string(place.marker()).unwrap(), "old");
+}
