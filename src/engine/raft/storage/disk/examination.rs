@@ -181,6 +181,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_held_lock_means_that_the_directory_is_in_use() {
+        let paths = Paths::new(Path::new("data"));
+        let is_in_use = |kind: io::ErrorKind| matches!(in_log(&paths, kind.into()), StartError::InUse { .. });
+        assert!(is_in_use(io::ErrorKind::WouldBlock));
+        assert!(!is_in_use(io::ErrorKind::PermissionDenied));
+    }
+
+    #[test]
     fn damage_is_what_two_readings_agree_on() {
         let judge = |readings: &[Result<(), u8>]| {
             let mut readings = readings.iter().copied();

@@ -105,7 +105,10 @@ impl Contents<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{tests::fixtures::log_id, types::Vote};
+    use crate::{
+        tests::fixtures::{log_id, scratch},
+        types::Vote,
+    };
 
     /// A log with these last, purged and committed indexes.
     fn log(last: Option<u64>, purged: Option<u64>, committed: Option<u64>) -> Scan {
@@ -122,6 +125,17 @@ mod tests {
             Verdict::Empty => "empty",
             Verdict::Refused(_) => "refused",
         }
+    }
+
+    #[test]
+    fn a_snapshot_proves_that_a_log_is_missing() {
+        let directory = scratch();
+        let paths = Paths::new(directory.path());
+        fs::create_dir(paths.snapshots()).unwrap();
+        fs::write(paths.snapshots().join("other"), "").unwrap();
+        expect_files(&paths).unwrap();
+        fs::write(paths.snapshots().join(format!("1-1{SUFFIX}")), "").unwrap();
+        expect_files(&paths).unwrap_err();
     }
 
     #[test]
