@@ -68,11 +68,19 @@ count_ready_pods() {
 }
 fewest_ready_pods() { sort -n ready-pods | sed -n 1p; }
 
-# damage_and_replace POD: zeroes the beginning of its log. Leaves the old pod's id in `before`.
+# damage_and_replace POD: changes a byte of a write in its log, which the member reads again only at
+# its next start. Leaves the old pod's id in `before`.
 damage_and_replace() {
+    local log=/var/lib/ringfence/data/log/db inside=(kubectl exec "$1" -c ringfenced --) key offsets offset
+    await_write
+    key=$(acknowledged | tail -n 1)
+    await_write
+    offsets=$("${inside[@]}" cat $log | grep -aboF "$key" | cut -d: -f1)
+    for offset in $offsets; do
+        "${inside[@]}" dd if=/dev/zero of=$log bs=1 count=1 "seek=$offset" conv=notrunc status=none
+    done
     # shellcheck disable=SC2034
     before=$(uid "pod/$1")
-    kubectl exec "$1" -c ringfenced -- dd if=/dev/zero of=/var/lib/ringfence/data/log/db bs=4096 count=2 conv=notrunc
     kubectl delete pod "$1" --wait=false
 }
 
