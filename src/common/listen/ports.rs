@@ -7,7 +7,7 @@ use crate::limits::{
     PEER_CONNECTIONS_MAX,
 };
 
-/// Who calls a port. This decides the port's limits.
+/// A port's callers, which decide its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortKind {
     /// Clients of any protocol. A full port closes new connections, because the open ones have
