@@ -63,7 +63,7 @@ async fn the_server_accepts_the_deployment_settings() {
 /// pod's data directory.
 async fn run_in_pod(number: usize, pod: &str, data: &Path, restore: &str) -> Output {
     let text = fs::read_to_string(file("kubernetes/ringfence.yaml")).unwrap();
-    let script = text.split("            - |\n").nth(number + 1).unwrap();
+    let script = text.split("\n            - |\n").nth(number + 1).unwrap();
     let script: Vec<&str> =
         script.lines().take_while(|line| line.starts_with("              ")).map(str::trim).collect();
     let script = script.join("\n").replace("exec ringfenced", "exec \"$SERVER\" --check-config");
