@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ringfence_client::Client;
 use ringfence_consensus::AlarmKind;
 use ringfence_proto::{peer as pb, storage};
 use ringfence_raft::MemoryDisk;
@@ -10,7 +11,7 @@ use ringfence_server::config::Settings;
 use tokio::time::sleep;
 
 use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
-use crate::world::{Kept, Setup, World, client, member};
+use crate::world::{Kept, Setup, World, endpoint, member};
 
 /// The member that is damaged, unless the scenario damages several.
 const DAMAGED: u64 = 3;
@@ -217,7 +218,9 @@ async fn write(world: &World, servers: &[u64], count: u32) -> Result<(), String>
     world.on_client(ABOVE, agreed(servers.clone(), 0)).await?;
     let now = world.recorder().now();
     let writes = async move {
-        let client = client(&servers, DEADLINE)?;
+        // The checkers see no log of a second cluster, so they would miss a session there.
+        let builder = Client::builder(servers.iter().map(|id| endpoint(*id))).deadline(DEADLINE);
+        let client = builder.numbered_writes(false).build().map_err(said)?;
         for number in 0..count {
             client.kv().put(format!("key {number}"), format!("{now}")).await.map_err(said)?;
         }
