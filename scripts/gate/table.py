@@ -165,7 +165,8 @@ STEPS = [
     *sampled(real("etcd", "compat", "tests/compat/etcd/run"),
              "tests/compat/etcd/run --server ringfence --only large"),
     *sampled(real("packages", "compat", "package_tests"), "package_sample"),
-    *sampled(real("clients", "compat", f"{CLIENTS} suite control fence election storm"),
+    *sampled(real("clients", "compat",
+                  f"{CLIENTS} suite control fence election storm && scripts/languages deaths"),
              f"{CLIENTS} fence election {SAFETY_RULES} {SERVICE_RULES} {DEATH_RULES}"
              f" && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
@@ -174,7 +175,6 @@ STEPS = [
     *only_in_all(
         real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc", needs=""),
         real("release", "compat", "scripts/release test"),
-        real("deaths", "compat", "scripts/languages deaths"),
         real("runbooks", "compat", "scripts/manual runbooks"),
     ),
     real("demo", "compat",
