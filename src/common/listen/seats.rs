@@ -12,7 +12,7 @@ use futures::task::AtomicWaker;
 
 use crate::last_heard::LastHeard;
 
-/// What a port knows about one of its connections.
+/// A port's record of one of its connections.
 pub(crate) struct Seat {
     pub(crate) heard: LastHeard,
     /// Links go last, because only members open them.

@@ -43,7 +43,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// the election before it, that outlasts the pauses that must fail no call.
 const LAST_CHANCE: Duration = Duration::from_millis(1200);
 
-/// What a call risks by leaving its member.
+/// The risk that a call takes by leaving its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stake {
     /// The call goes on at another member.
@@ -54,7 +54,7 @@ pub(super) enum Stake {
     Outcome,
 }
 
-/// What keeps a call at a suspect that hasn't passed its check.
+/// The signs of life that keep a call at a suspect that hasn't passed its check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Life {
     /// Any answer or transfer: the member is only busy.

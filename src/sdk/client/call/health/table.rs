@@ -1,4 +1,4 @@
-//! What each member has last shown to the calls of one runtime.
+//! Records the last checks and heartbeats of each member, for the calls of one runtime.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
