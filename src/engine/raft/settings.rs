@@ -85,6 +85,11 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// How long a leader must be silent before the first follower stands for election.
+    pub(crate) fn silence_min(&self) -> Duration {
+        Duration::from_millis(self.election_timeout_ms_min)
+    }
+
     /// How long a leader may be silent before followers give up on it. A leader also stops acting
     /// as leader after this long without an answer from a majority.
     pub fn silence_max(&self) -> Duration {

@@ -15,6 +15,7 @@ use ringfence_probes::plant;
 use ringfence_proto::peer::Motive;
 
 use super::{
+    elections::{Elections, followed},
     eligibility::Eligibility,
     policy::{Contact, Decisions, Own, Policy},
     survey::Survey,
@@ -39,7 +40,7 @@ pub struct Driver {
 
 impl Driver {
     /// Runs until the member stops.
-    pub async fn run(self) {
+    pub async fn run(self, mut elections: Elections) {
         let (Administrator { raft, pool, stopping, .. }, timeouts) = (&self.administrator, self.timeouts);
         let table = &self.eligibility.table;
         let (mut policy, mut survey) =
@@ -47,13 +48,15 @@ impl Driver {
         let mut data = raft.data_metrics();
         let (mut was, mut decided) = (Own::default(), Decisions::default());
         let mut handing_over = FuturesUnordered::new();
+        let mut sign = None;
         loop {
             // Register for changes before reading the state, so that none is missed.
             let mut changed = pin!(self.eligibility.changed());
             drop(data.borrow_and_update());
             let until_forgotten = self.eligibility.heard.expire(timeouts.election);
             let (now, own) = (Instant::now(), self.own());
-            let decisions = policy.step(now, &own, &table.lock());
+            let decisions = policy.step(now, &own, &table.lock(), sign.take());
+            elections.carry_out(now, &own, &decisions);
             self.follow_disk(&was, &own);
             self.carry_out(&own, &decided, &decisions);
             if let Some((motive, to)) = decisions.hands_over.filter(|_| handing_over.is_empty()) {
@@ -73,6 +76,7 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = stopping.wait() => return,
+                noticed = elections.next_sign(timeouts) => sign = noticed,
                 () = survey.enter_next() => {}
                 Some(()) = handing_over.next() => {}
                 () = &mut changed => {}
@@ -91,12 +95,16 @@ impl Driver {
         let heard =
             self.eligibility.heard.silence().filter(|(last, _)| Some(*last) == leader).map(|(_, silence)| silence);
         let (data, index) = (data.borrow_watched(), |id: Option<LogId>| id.map_or(0, |id| id.index));
+        let follows = followed(raft);
         Own {
             id: server.id,
             term: server.vote.leader_id.term,
             priority: self.eligibility.priority,
             leader,
             silence: if leads { data.last_quorum_acked.map(|acked| acked.elapsed()) } else { heard },
+            follows,
+            last_heard: follows.and_then(|leader| self.eligibility.heard.silence_of(leader.node_id)),
+            may_elect: raft.runtime_config().is_elect_enabled(),
             voters: members.membership().get_joint_config().clone(),
             configuration: index(*members.log_id()),
             is_member: members.get_node(&server.id).is_some(),

@@ -5,7 +5,6 @@
 //! cluster's clock then stops, so that no session expires because of a disk or network fault.
 
 use std::{
-    collections::BTreeSet,
     pin::pin,
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
@@ -18,7 +17,6 @@ use tokio::sync::Notify;
 
 use super::{
     policy::{Contact, Disk},
-    ranking::{Rank, rank},
     table::Table,
 };
 use crate::{
@@ -78,14 +76,6 @@ impl Eligibility {
 
     pub fn may_stand(&self) -> bool {
         self.disk().may_stand()
-    }
-
-    /// This member's place among the successors of `leader`; `None` if it isn't a voter.
-    pub(super) fn rank(&self, leader: u64) -> Option<Rank> {
-        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        let (own, voters) =
-            (*self.raft.node_id(), members.voter_ids().filter(|id| *id != leader).collect::<BTreeSet<_>>());
-        voters.contains(&own).then(|| rank(own, self.priority, &voters, &self.table.lock()))
     }
 
     /// Whether this member is the leader but has lost contact with a majority.

@@ -8,6 +8,15 @@ pub struct Timeouts {
     /// The longest election timeout. A leader, or a leader's majority, that is silent for this long
     /// counts as gone.
     pub election: Duration,
+    /// The shortest election timeout. A follower misses a leader that is silent for this long.
+    pub missed: Duration,
+    /// The longest pause between two of a follower's steps.
+    pub look: Duration,
+    /// The pause between two probes of a leader's port.
+    pub probe: Duration,
+    /// The delay between two voters' turns after a leader's death. An election on a fast network
+    /// takes less time.
+    pub stagger: Duration,
     /// The longest pause between two steps, and the pause between status requests while in doubt.
     pub tick: Duration,
     /// The pause between status requests to the leader, or to the voters while none leads.
@@ -48,11 +57,15 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// Derives the timeouts from the longest election timeout.
-    pub fn new(election: Duration) -> Self {
+    /// Derives the timeouts from the shortest and the longest election timeout.
+    pub fn new(missed: Duration, election: Duration) -> Self {
         let overdue = election.clamp(Duration::from_millis(500), Duration::from_secs(1));
         Self {
             election,
+            missed,
+            look: missed / 6,
+            probe: Duration::from_millis(25),
+            stagger: Duration::from_millis(50),
             tick: (election / 4).min(Duration::from_millis(125)),
             ask_closely: Duration::from_millis(375),
             ask_calmly: Duration::from_secs(1),

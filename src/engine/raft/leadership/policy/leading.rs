@@ -121,7 +121,7 @@ impl Term {
     fn without_pauses(&mut self, step: &Step<'_>, silence: Duration) -> Duration {
         let (length, end) = &mut self.paused;
         *length = silence.saturating_sub(step.now - *end).min(*length);
-        if let Some(pause) = step.pause {
+        if let Some(pause) = step.pause() {
             *length += pause;
             *end = step.now;
         }

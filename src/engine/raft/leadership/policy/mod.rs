@@ -1,25 +1,35 @@
 //! Decides everything about this member's leadership, from its own state and the table of peers.
 //!
-//! [`Policy::step`] is pure: it reads no clock, sends nothing, and waits for nothing. It asks four
+//! [`Policy::step`] is pure: it reads no clock, sends nothing, and waits for nothing. It asks five
 //! questions, each in a file of its own:
 //!
 //! - [`leading`]: does a majority answer this leader, and should the leader fall silent?
 //! - [`handover`]: should another voter lead instead?
 //! - [`lease_clock`]: can renewals commit, so that time counts against leases?
 //! - [`following`]: is this follower cut off, or does it merely wait for an election?
+//! - [`standing`]: should this follower stand for election?
 
 mod following;
 mod handover;
 mod leading;
 mod lease_clock;
+mod ranking;
+mod standing;
+#[cfg(test)]
+mod standing_tests;
 mod step;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
 
-pub use self::step::{Contact, Decisions, Disk, Own, fit_to_lead};
-use self::{following::Following, handover::Handover, leading::Leading, lease_clock::LeaseClock, step::Step};
+use self::{
+    following::Following, handover::Handover, leading::Leading, lease_clock::LeaseClock, standing::Standing, step::Step,
+};
+pub use self::{
+    standing::Sign,
+    step::{Cause, Contact, Decisions, Disk, Own, Trust, fit_to_lead},
+};
 use super::{table::Table, timeouts::Timeouts};
 
 /// The memory that the policy keeps between steps.
@@ -30,6 +40,7 @@ pub struct Policy {
     handover: Handover,
     lease_clock: LeaseClock,
     following: Following,
+    standing: Standing,
     /// The last applied entry, and the time for which later ones have waited.
     applied: (u64, Duration),
     standstill: Option<(u64, u64)>,
@@ -45,22 +56,23 @@ impl Policy {
             handover: Handover::default(),
             lease_clock: LeaseClock::default(),
             following: Following::new(now, &timeouts),
+            standing: Standing::default(),
             applied: (0, Duration::ZERO),
             standstill: None,
         }
     }
 
     /// Takes the next decisions. Call it after each change of its inputs, and at least every tick.
-    pub fn step(&mut self, now: Instant, own: &Own, table: &Table) -> Decisions {
+    pub fn step(&mut self, now: Instant, own: &Own, table: &Table, sign: Option<Sign>) -> Decisions {
         let timeouts = self.timeouts;
         let gap = now - std::mem::replace(&mut self.stepped, now);
         let elapsed = gap.min(timeouts.tick * 2);
-        let pause = (gap > elapsed).then_some(gap);
-        let step = Step { now, elapsed, pause, own, table, timeouts: &timeouts };
+        let step = Step { now, gap, elapsed, own, table, timeouts: &timeouts };
         let mut decisions = Decisions::default();
         self.leading.step(&step, &mut decisions);
         self.handover.step(&step, &mut decisions);
         decisions.stops_clock = self.lease_clock.step(&step);
+        self.standing.step(&step, sign, &mut decisions);
         let leaders_last = self.following.step(&step, &mut decisions);
         let last =
             if step.leads() { Some(own.last).filter(|_| decisions.contact != Contact::Lost) } else { leaders_last };

@@ -12,6 +12,7 @@ use crate::{
     leadership::{table::Table, timeouts::Timeouts},
     majority::has_majorities,
     network::{leader_contact::Isolation, traffic::Sending},
+    types::LeaderId,
 };
 
 /// This member's state at one step. An index is 0 if there is no such entry.
@@ -25,6 +26,12 @@ pub struct Own {
     /// The time since the leader's last message, or on the leader since a majority acknowledged
     /// one.
     pub silence: Option<Duration>,
+    /// The other member that this member's vote names as leader, and the time since its last
+    /// message, unless that is long ago.
+    pub follows: Option<LeaderId>,
+    pub last_heard: Option<Duration>,
+    /// Whether raft's elections are switched on.
+    pub may_elect: bool,
     /// The voters: two sets during a change, and none while the disk is empty.
     pub voters: Vec<BTreeSet<u64>>,
     /// The index of the newest configuration, and whether it lists this member.
@@ -76,6 +83,25 @@ pub enum Contact {
     Lost,
 }
 
+/// A member's view of the leader that its vote names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trust {
+    /// The member leads, or has voted for a candidate.
+    #[default]
+    NoLeader,
+    Hears,
+    /// The leader has been silent for the shortest timeout.
+    Misses(LeaderId),
+}
+
+/// Why a follower stands for election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Dead,
+    /// The leader has been silent for this long.
+    Silent(Duration),
+}
+
 /// The result of one step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decisions {
@@ -91,6 +117,9 @@ pub struct Decisions {
     pub falls_silent: Option<Motive>,
     /// Why this leader begins a hand-over now, and to which voter; 0 for any that is fit.
     pub hands_over: Option<(Motive, u64)>,
+    pub trust: Trust,
+    /// The leader against which this follower stands now.
+    pub stands: Option<(LeaderId, Cause)>,
     /// The members to ask more often than usual, each with the pause between two requests.
     pub ask: BTreeMap<u64, Duration>,
     /// The time until the next step is due; zero if every change of the log needs one.
@@ -103,14 +132,24 @@ pub struct Step<'a> {
     /// The time since the last step, without a pause of this process. All patience is measured in
     /// it, so that a member blames nobody for its own pause.
     pub elapsed: Duration,
-    /// The whole time since the last step, if this process was paused in it.
-    pub pause: Option<Duration>,
+    /// The whole time since the last step.
+    pub gap: Duration,
     pub own: &'a Own,
     pub table: &'a Table,
     pub timeouts: &'a Timeouts,
 }
 
 impl Step<'_> {
+    /// The whole time since the last step, if this process was paused in it.
+    pub fn pause(&self) -> Option<Duration> {
+        (self.gap > self.elapsed).then_some(self.gap)
+    }
+
+    /// Like `elapsed`, for a follower. It steps at every look, so it can tell shorter pauses.
+    pub fn ran_between_looks(&self) -> Duration {
+        if self.gap > self.timeouts.look * 2 { self.timeouts.look } else { self.gap }
+    }
+
     pub fn leads(&self) -> bool {
         self.own.leader == Some(self.own.id)
     }

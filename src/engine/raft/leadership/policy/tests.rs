@@ -36,7 +36,8 @@ impl Scene {
         let own = Own { id: 1, term: 1, leader: Some(leader), silence, voters: voters_set, ..Own::default() };
         let matched = (1..=voters).map(|id| (id, 10)).collect();
         let own = Own { configuration: 5, is_member: true, last: 10, committed: 10, applied: 10, matched, ..own };
-        let (policy, peers) = (Policy::new(now, Timeouts::new(Duration::from_millis(500))), 2..=voters);
+        let (policy, peers) =
+            (Policy::new(now, Timeouts::new(Duration::from_millis(300), Duration::from_millis(500))), 2..=voters);
         let peers = peers.map(|_| Some((status.clone(), 0, 0))).collect();
         let mut scene = Self { policy, now, own, table: Table::default(), peers, decided: Decisions::default() };
         assert_eq!(scene.pass(6), NOTHING);
@@ -77,7 +78,7 @@ impl Scene {
                 row.unanswered_since.get_or_insert(now);
                 row.record(now, now, answer.ok_or_else(String::new));
             }
-            let new = self.policy.step(now, &self.own, &self.table);
+            let new = self.policy.step(now, &self.own, &self.table, None);
             let old = std::mem::replace(&mut self.decided, new.clone());
             let or = |value: Option<String>, none: &str| value.unwrap_or_else(|| none.to_owned());
             let words = |it: &Decisions| {

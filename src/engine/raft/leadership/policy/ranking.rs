@@ -8,7 +8,8 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{policy::fit_to_lead, table::Table};
+use super::step::fit_to_lead;
+use crate::leadership::table::Table;
 
 /// A voter's place among those that can succeed a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,8 +20,9 @@ pub struct Rank {
     pub among: u32,
 }
 
-/// Ranks the voter `own`, which has this priority, among all `voters` but the leader.
-pub fn rank(own: u64, priority: u32, voters: &BTreeSet<u64>, table: &Table) -> Rank {
+/// Ranks the voter `own`, which has this priority, among all `voters` but the leader. Returns `None`
+/// if it isn't one of them.
+pub fn rank(own: u64, priority: u32, voters: &BTreeSet<u64>, table: &Table) -> Option<Rank> {
     let rival = |id: &u64| match table.rows.get(id) {
         Some(row) if row.failure.is_some() => None,
         row => match row.and_then(|row| row.answer.as_ref()) {
@@ -29,10 +31,11 @@ pub fn rank(own: u64, priority: u32, voters: &BTreeSet<u64>, table: &Table) -> R
         },
     };
     let rivals = voters.iter().filter(|id| **id != own).filter_map(rival);
-    rivals.fold(Rank { ahead: 0, among: 1 }, |Rank { ahead, among }, rival| Rank {
+    let rank = rivals.fold(Rank { ahead: 0, among: 1 }, |Rank { ahead, among }, rival| Rank {
         ahead: ahead + u32::from(rival > (priority, Reverse(own))),
         among: among + 1,
-    })
+    });
+    voters.contains(&own).then_some(rank)
 }
 
 #[cfg(test)]
@@ -55,8 +58,8 @@ mod tests {
             table.rows.entry(id).or_default().record(now, now, outcome);
         }
         let voters = (1..=5).collect();
-        assert_eq!(rank(2, 0, &voters, &table), Rank { ahead: 1, among: 3 });
-        assert_eq!(rank(3, 0, &voters, &table), Rank { ahead: 2, among: 3 });
-        assert_eq!(rank(2, 6, &voters, &table), Rank { ahead: 0, among: 3 });
+        assert_eq!(rank(2, 0, &voters, &table), Some(Rank { ahead: 1, among: 3 }));
+        assert_eq!(rank(3, 0, &voters, &table), Some(Rank { ahead: 2, among: 3 }));
+        assert_eq!(rank(2, 6, &voters, &table), Some(Rank { ahead: 0, among: 3 }));
     }
 }
