@@ -48,6 +48,9 @@ impl Expected {
             Bug::EveryCopyAdmitted => Some("repeated-batch"),
             Bug::SnapshotHidesTicket => Some("batch-in-snapshot"),
             Bug::MissingPlacementsIgnored => Some("batch-from-disk"),
+            Bug::UncheckedBatchCopied => Some("severed-at-old-leader"),
+            Bug::DiscardedEntryLost => Some("discarded-entry"),
+            Bug::UnknownTakenAsUnsent => Some("discarded-batch"),
             Bug::RepairWithoutBarrier => Some("damaged-majority"),
             Bug::FilesMoveBeforeNote => Some("damaged-founder"),
             Bug::RepairedFounderFounds => Some("damaged-founder"),
@@ -116,6 +119,9 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotHidesTicket, Calm, true, ["scenario"];
     MissingPlacementsIgnored, Calm, true, ["scenario"];
     EarlierVersionTrusted, Calm, true, ["scenario"];
+    UncheckedBatchCopied, Calm, true, ["scenario"];
+    DiscardedEntryLost, Calm, true, ["scenario"];
+    UnknownTakenAsUnsent, Calm, true, ["scenario"];
     CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
     GapsNotMarked, Fates, true, ["one_effect", "linearizable_keys"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];

@@ -268,6 +268,24 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::refused_copy(world)),
     },
     Scenario {
+        name: "severed-at-old-leader",
+        about: "the connection to a leader of an earlier version breaks, and the follower sends no copy",
+        plan: || Plan { level: LEVEL_NEWEST - 1, ..default_timeouts(3) },
+        script: |world| Box::pin(write_fates::severed_at_old_leader(world)),
+    },
+    Scenario {
+        name: "discarded-entry",
+        about: "a leader drops its own write's entry for a snapshot that holds it, and doesn't propose it again",
+        plan: || Plan { snapshot_entries: 20, keep_entries: 0, ..default_timeouts(3) },
+        script: |world| Box::pin(write_fates::discarded_entry(world)),
+    },
+    Scenario {
+        name: "discarded-batch",
+        about: "the same happens to a forwarded write, whose follower doesn't send it again",
+        plan: || Plan { snapshot_entries: 20, keep_entries: 0, ..default_timeouts(3) },
+        script: |world| Box::pin(write_fates::discarded_batch(world)),
+    },
+    Scenario {
         name: "half-refused-batch",
         about: "a full state refuses half of a batch, whose answer is lost, and the rest takes effect once",
         plan: || default_timeouts(3),

@@ -1,7 +1,7 @@
-//! A follower forwards one plain write, and can't tell from the leader's answer what became of it.
+//! A member takes one plain write, and can't tell from the leader's answer what became of it.
 //!
 //! Each script hides the write's fate in another way. The write takes effect once in all of them.
-//! Its caller sees success, unless the follower's log leaves a doubt.
+//! Its caller sees success, unless that member's log leaves a doubt.
 
 use std::time::Duration;
 
@@ -74,11 +74,7 @@ pub(super) async fn repeated_batch(world: World) -> Result<(), String> {
 pub(super) async fn batch_in_snapshot(world: World) -> Result<(), String> {
     let roles = roles(&world).await?;
     let write = commit_unseen(&world, roles).await;
-    let entry = applied(&world, roles.leader);
-    while world.node(roles.other).is_some_and(|node| node.status().purged < entry) {
-        world.propose_empty(roles.leader);
-        sleep(Duration::from_millis(10)).await;
-    }
+    purge(&world, roles.other, applied(&world, roles.leader)).await;
     world.kill(roles.leader, Kept::All);
     world.withhold_entries(roles.sender, false);
     stays_unknown(&world, write).await?;
@@ -120,13 +116,38 @@ pub(super) async fn evicted_batch(world: World) -> Result<(), String> {
 pub(super) async fn refused_copy(world: World) -> Result<(), String> {
     let Roles { leader, sender, .. } = roles(&world).await?;
     world.apply_time(sender, LATE / 2);
-    world.messages(MessageFaults { batches: Odds { sever: 1.0, ..Odds::default() }, ..MessageFaults::default() });
-    let write = forward(&world, sender).await;
-    world.heal_network();
+    let write = commit_and_sever(&world, sender).await;
     world.apply_time(sender, Duration::ZERO);
     world.kill(leader, Kept::All);
     world.boot(leader);
     succeeds_once(&world, write).await
+}
+
+/// The connection to a leader that checks no tickets breaks after the batch has committed. That
+/// leader would append a copy too.
+pub(super) async fn severed_at_old_leader(world: World) -> Result<(), String> {
+    let sender = roles(&world).await?.sender;
+    world.apply_time(sender, LATE / 2);
+    let write = commit_and_sever(&world, sender).await;
+    world.apply_time(sender, Duration::ZERO);
+    stays_unknown(&world, write).await
+}
+
+/// The leader itself takes the write, and drops the entry for its successor's snapshot.
+pub(super) async fn discarded_entry(world: World) -> Result<(), String> {
+    let roles = roles(&world).await?;
+    let write = commit_without_leader(&world, roles, roles.leader).await?;
+    stays_unknown(&world, write).await
+}
+
+/// That leader tells a follower that it doesn't know, before the follower's log can decide.
+pub(super) async fn discarded_batch(world: World) -> Result<(), String> {
+    // The follower with the lower id wins the election.
+    let Roles { leader, sender: other, other: sender } = roles(&world).await?;
+    world.apply_time(sender, LATE);
+    let write = commit_without_leader(&world, Roles { leader, sender, other }, sender).await?;
+    world.apply_time(sender, Duration::ZERO);
+    stays_unknown(&world, write).await
 }
 
 /// A full state refuses another write of the same batch. The answer is lost, and the leader hands
@@ -189,6 +210,40 @@ async fn commit_unseen(world: &World, Roles { leader, sender, .. }: Roles) -> Wr
     write
 }
 
+/// Lets the write commit, and breaks the connection in place of the answer.
+async fn commit_and_sever(world: &World, sender: u64) -> Write {
+    world.messages(MessageFaults { batches: Odds { sever: 1.0, ..Odds::default() }, ..MessageFaults::default() });
+    let write = forward(world, sender).await;
+    world.heal_network();
+    write
+}
+
+/// Cuts the leader off while the followers sync the write's entry. It returns once they have
+/// committed that entry, and purged it.
+async fn commit_without_leader(world: &World, roles: Roles, takes_write: u64) -> Result<Write, String> {
+    let Roles { leader, sender, other } = roles;
+    let set_syncs = |time| [sender, other].map(|id| world.sync_time(id, time));
+    set_syncs(2 * FORWARDED_WITHIN);
+    let write = forward(world, takes_write).await;
+    set_syncs(Duration::ZERO);
+    world.links(&[Machine::Server(leader)], &[sender, other].map(Machine::Server), false);
+    world.withhold_entries(leader, true);
+    until_true("another leader", || world.leader().is_some_and(|next| next != leader)).await?;
+    let next = world.leader().unwrap_or(other);
+    purge(world, next, world.node(next).map_or(0, |node| node.status().last_log)).await;
+    world.withhold_entries(leader, false);
+    world.heal_network();
+    Ok(write)
+}
+
+/// Lets the log grow until this server has purged the entry.
+async fn purge(world: &World, id: u64, entry: u64) {
+    while world.node(id).is_some_and(|node| node.status().purged < entry) {
+        world.leader().inspect(|leader| world.propose_empty(*leader));
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
 fn applied(world: &World, id: u64) -> u64 {
     world.node(id).map_or(0, |node| node.status().applied)
 }
@@ -203,7 +258,7 @@ async fn succeeds_once(world: &World, write: Write) -> Result<(), String> {
 async fn stays_unknown(world: &World, write: Write) -> Result<(), String> {
     let outcome = write.await.map_err(|error| error.to_string())?;
     applied_once(world).await?;
-    if outcome.is_ok() { Err("the follower knew the write's fate".to_owned()) } else { Ok(()) }
+    if outcome.is_ok() { Err("the member knew the write's fate".to_owned()) } else { Ok(()) }
 }
 
 async fn applied_once(world: &World) -> Result<(), String> {

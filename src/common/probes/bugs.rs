@@ -102,6 +102,12 @@ bank! {
     EarlierVersionTrusted = "earlier-version-trusted",
     /// A follower takes "not the leader", in answer to a batch's copy, for the first one's fate.
     CopyRefusalCounts = "copy-refusal-counts",
+    /// A follower sends a batch again to a leader that checks no tickets.
+    UncheckedBatchCopied = "unchecked-batch-copied",
+    /// A former leader takes an entry for lost as soon as its own log has dropped it.
+    DiscardedEntryLost = "discarded-entry-lost",
+    /// A follower takes the leader's "unknown" for a batch that has never arrived.
+    UnknownTakenAsUnsent = "unknown-taken-as-unsent",
     /// A leader marks an entry's placements as complete, although a full state has left them out.
     GapsNotMarked = "gaps-not-marked",
     /// A stale read ignores the smallest revision that the client asked for.

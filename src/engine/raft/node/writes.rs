@@ -42,6 +42,10 @@ impl Node {
         let next_leader = match answers.map_err(|_| ProposeError::Unknown)?.next().await {
             Some(Ok(Ok(done))) => return Ok(Proposed { index: done.log_id.index, term, replies: done.response }),
             Some(Ok(Err(ClientWriteError::ForwardToLeader(next)))) => next.leader_id,
+            #[cfg(madsim)]
+            Some(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) if ringfence_probes::plant!(DiscardedEntryLost) => {
+                None
+            }
             // This member has dropped the entry, but another may still commit its own copy.
             Some(Ok(Err(ClientWriteError::LogEntryDiscarded(next)))) if verdict.await == Ok(Fate::Lost) => {
                 #[cfg(madsim)]
@@ -96,7 +100,10 @@ impl Node {
             leader.propose(requests, traces.to_vec(), issued).await
         };
         let first = send().await;
-        if !matches!(first, Err(ForwardError::Unknown(_))) || !issued.is_checked() {
+        let may_copy = issued.is_checked();
+        #[cfg(madsim)]
+        ringfence_probes::plant!(UncheckedBatchCopied => let may_copy = true);
+        if !matches!(first, Err(ForwardError::Unknown(_))) || !may_copy {
             return first;
         }
         let mut pause = RESEND_PAUSE_MIN;
