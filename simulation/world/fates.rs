@@ -12,7 +12,7 @@ use std::{
 
 use futures::channel::oneshot;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use ringfence_probes::hooks::{Fate, Message, THREAD_MS, Transit};
+use ringfence_probes::hooks::{Delivery, Message, THREAD_MS, Transit};
 
 use super::plan::Plan;
 use crate::history::{Machine, Time};
@@ -219,12 +219,14 @@ impl Net {
     }
 
     /// Draws the fate of a message that is sent `now`.
-    pub(super) fn fate(&mut self, from: Machine, message: Message, now: Time) -> Fate {
+    pub(super) fn fate(&mut self, from: Machine, message: Message, now: Time) -> Delivery {
         let fate = self.draw_fate(from, message);
         let late = match fate {
-            Fate::Deliver | Fate::Twice(_) => 0,
-            Fate::Delay(late) => late.as_nanos() as Time,
-            Fate::Lose | Fate::LoseAnswer | Fate::Sever | Fate::Stray(_) | Fate::Hang => return fate,
+            Delivery::Deliver | Delivery::Twice(_) => 0,
+            Delivery::Delay(late) => late.as_nanos() as Time,
+            Delivery::Lose | Delivery::LoseAnswer | Delivery::Sever | Delivery::Stray(_) | Delivery::Hang => {
+                return fate;
+            }
         };
         if let Machine::Server(from) = from {
             self.round_trips.entry((from, message.to)).or_default().push((now, now + late + LATENCY_US.start * 1000));
@@ -232,72 +234,74 @@ impl Net {
         fate
     }
 
-    fn draw_fate(&mut self, from: Machine, message: Message) -> Fate {
+    fn draw_fate(&mut self, from: Machine, message: Message) -> Delivery {
         let to = Machine::Server(message.to);
         // Let a call over a cut link go unanswered, as on a real network. Left to madsim, the call
         // would fail at once. Streams need no special handling: madsim stalls their messages, as
         // TCP does.
         if !matches!(message.kind, "stream" | "snapshot") {
             if self.cut.contains(&(from, to)) {
-                return if self.has_only_hiccups { Fate::Delay(RESENT_AFTER) } else { Fate::Hang };
+                return if self.has_only_hiccups { Delivery::Delay(RESENT_AFTER) } else { Delivery::Hang };
             }
             if self.cut.contains(&(to, from)) {
-                return Fate::LoseAnswer;
+                return Delivery::LoseAnswer;
             }
         }
         if matches!(message.kind, "stream" | "snapshot" | "ping") && self.narrow.contains(&(from, to)) {
-            return Fate::Hang;
+            return Delivery::Hang;
         }
         if message.kind == "stream" && self.behind.contains(&message.to) {
             // openraft keeps a follower's entries until its stream fails, here by a timeout.
-            return Fate::Hang;
+            return Delivery::Hang;
         }
         if let Some(late) = self.forwards_repeat_after.filter(|_| message.kind == "batch") {
-            return Fate::Twice(late);
+            return Delivery::Twice(late);
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
         let of_batch = if message.kind == "batch" { self.faults.batches } else { Odds::default() };
         let drawn = match self.draw(&of_batch) {
-            Fate::Deliver => self.draw(&odds),
+            Delivery::Deliver => self.draw(&odds),
             fate => fate,
         };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages
         // are required to tolerate them.
         let fate = match drawn {
-            Fate::Twice(late) if !matches!(message.kind, "vote" | "append") => Fate::Delay(late),
+            Delivery::Twice(late) if !matches!(message.kind, "vote" | "append") => Delivery::Delay(late),
             fate => fate,
         };
         let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
         let far = self.distance(from, message.to);
         let (fate, name) = match fate {
-            Fate::Deliver if slow.is_zero() => return if far.is_zero() { Fate::Deliver } else { Fate::Delay(far) },
-            Fate::Deliver => (Fate::Delay(slow + far), "slow"),
-            Fate::Delay(late) => (Fate::Delay(late + slow + far), "delayed"),
-            Fate::Twice(late) => (Fate::Twice(late), "twice"),
-            Fate::Lose => (Fate::Lose, "lost"),
-            Fate::LoseAnswer => (Fate::LoseAnswer, "answer lost"),
-            Fate::Sever => (Fate::Sever, "severed"),
-            Fate::Stray(late) => (Fate::Stray(late + slow + far), "strayed"),
-            Fate::Hang => (Fate::Hang, "hung"),
+            Delivery::Deliver if slow.is_zero() => {
+                return if far.is_zero() { Delivery::Deliver } else { Delivery::Delay(far) };
+            }
+            Delivery::Deliver => (Delivery::Delay(slow + far), "slow"),
+            Delivery::Delay(late) => (Delivery::Delay(late + slow + far), "delayed"),
+            Delivery::Twice(late) => (Delivery::Twice(late), "twice"),
+            Delivery::Lose => (Delivery::Lose, "lost"),
+            Delivery::LoseAnswer => (Delivery::LoseAnswer, "answer lost"),
+            Delivery::Sever => (Delivery::Sever, "severed"),
+            Delivery::Stray(late) => (Delivery::Stray(late + slow + far), "strayed"),
+            Delivery::Hang => (Delivery::Hang, "hung"),
         };
         *self.troubled.entry(name).or_default() += 1;
         fate
     }
 
-    fn draw(&mut self, odds: &Odds) -> Fate {
+    fn draw(&mut self, odds: &Odds) -> Delivery {
         if *odds == Odds::default() {
-            return Fate::Deliver;
+            return Delivery::Deliver;
         }
         let mut draw: f64 = self.chance.random();
         let late = odds.late_max.mul_f64(self.chance.random());
         let fates = [
-            (odds.delay, Fate::Delay(late)),
-            (odds.twice, Fate::Twice(late)),
-            (odds.lose, Fate::Lose),
-            (odds.lose_answer, Fate::LoseAnswer),
-            (odds.hang, Fate::Hang),
-            (odds.sever, Fate::Sever),
-            (odds.stray, Fate::Stray(late)),
+            (odds.delay, Delivery::Delay(late)),
+            (odds.twice, Delivery::Twice(late)),
+            (odds.lose, Delivery::Lose),
+            (odds.lose_answer, Delivery::LoseAnswer),
+            (odds.hang, Delivery::Hang),
+            (odds.sever, Delivery::Sever),
+            (odds.stray, Delivery::Stray(late)),
         ];
         for (odds, fate) in fates {
             if draw < odds {
@@ -305,7 +309,7 @@ impl Net {
             }
             draw -= odds;
         }
-        Fate::Deliver
+        Delivery::Deliver
     }
 
     /// Each message on a link between servers has had its own [fate](Net::fate), with all delays.
@@ -347,13 +351,13 @@ impl Net {
             *share /= RARER;
         }
         let (transit, name) = match self.draw(&odds) {
-            Fate::Deliver => return Transit::Arrives(late),
-            Fate::Delay(more) | Fate::Twice(more) => (Transit::Arrives(late + more), "delayed"),
-            Fate::Lose => (Transit::Breaks { late, permille: 0 }, "lost"),
-            Fate::LoseAnswer => (Transit::Breaks { late, permille: 1000 }, "answer lost"),
-            Fate::Sever => (Transit::Breaks { late, permille: 1000 }, "severed"),
-            Fate::Stray(more) => (Transit::Breaks { late: late + more, permille: 1000 }, "strayed"),
-            Fate::Hang => (Transit::Arrives(HANGS), "hung"),
+            Delivery::Deliver => return Transit::Arrives(late),
+            Delivery::Delay(more) | Delivery::Twice(more) => (Transit::Arrives(late + more), "delayed"),
+            Delivery::Lose => (Transit::Breaks { late, permille: 0 }, "lost"),
+            Delivery::LoseAnswer => (Transit::Breaks { late, permille: 1000 }, "answer lost"),
+            Delivery::Sever => (Transit::Breaks { late, permille: 1000 }, "severed"),
+            Delivery::Stray(more) => (Transit::Breaks { late: late + more, permille: 1000 }, "strayed"),
+            Delivery::Hang => (Transit::Arrives(HANGS), "hung"),
         };
         *self.troubled.entry(name).or_default() += 1;
         transit

@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Weak, time::Duration};
 use futures::channel::oneshot;
 use madsim::task::NodeId;
 use ringfence_core::levels::LEVEL_NEWEST;
-use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
+use ringfence_probes::hooks::{self, Delivery, Happening, Message, Transit};
 
 use super::{
     Machine, Setup, World, here,
@@ -57,9 +57,9 @@ impl hooks::World for WorldHooks {
         }
     }
 
-    fn fate(&self, message: Message) -> Fate {
-        let Some(world) = self.world() else { return Fate::Deliver };
-        let Some(from) = here() else { return Fate::Deliver };
+    fn fate(&self, message: Message) -> Delivery {
+        let Some(world) = self.world() else { return Delivery::Deliver };
+        let Some(from) = here() else { return Delivery::Deliver };
         let now = world.recorder().now();
         world.inner().net.fate(from, message, now)
     }

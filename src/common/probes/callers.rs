@@ -10,7 +10,7 @@ use futures::{
 use madsim::{rand::random, time::sleep};
 use tokio::sync::oneshot;
 
-use crate::hooks::{Fate, Message, fate};
+use crate::hooks::{Delivery, Message, fate};
 
 /// A caller that waits for an answer. Dropping this value before the answer arrives cancels the
 /// call.
@@ -68,9 +68,11 @@ impl Drop for Caller {
     fn drop(&mut self) {
         if self.gone.is_some() {
             self.notify(match fate(Message { kind: "reset", from: 0, to: self.to }) {
-                Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer | Fate::Sever => Departure::After(Duration::ZERO),
-                Fate::Delay(late) | Fate::Stray(late) => Departure::After(late),
-                Fate::Lose | Fate::Hang => Departure::Silent,
+                Delivery::Deliver | Delivery::Twice(_) | Delivery::LoseAnswer | Delivery::Sever => {
+                    Departure::After(Duration::ZERO)
+                }
+                Delivery::Delay(late) | Delivery::Stray(late) => Departure::After(late),
+                Delivery::Lose | Delivery::Hang => Departure::Silent,
             });
         }
     }

@@ -24,7 +24,7 @@ pub struct Message {
 
 /// The outcome of sending a message over the simulated network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Fate {
+pub enum Delivery {
     #[default]
     Deliver,
     /// The message arrives after this delay. Later messages may overtake it.
@@ -129,7 +129,7 @@ pub trait World {
     /// Reports an event on the current node.
     fn happened(&self, happening: Happening);
     /// Decides the fate of a message that the current node is about to send.
-    fn fate(&self, message: Message) -> Fate;
+    fn fate(&self, message: Message) -> Delivery;
     /// Decides the fate of a TCP segment between two nodes.
     #[cfg(madsim)]
     fn transit(&self, from: NodeId, to: NodeId) -> Transit;
@@ -229,7 +229,7 @@ pub fn unanswered(session: u64) {
 
 /// See [`World::fate`].
 #[must_use]
-pub fn fate(message: Message) -> Fate {
+pub fn fate(message: Message) -> Delivery {
     ask(|world| world.fate(message))
 }
 

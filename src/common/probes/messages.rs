@@ -6,7 +6,7 @@ use madsim::{task::JoinHandle, time::sleep};
 
 use crate::{
     delays::{repaired, sleep_unless_repaired},
-    hooks::{Fate, Happening, Message, ask, fate, happened},
+    hooks::{Delivery, Happening, Message, ask, fate, happened},
 };
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees. A
@@ -18,8 +18,8 @@ where
     F: Future<Output = T> + Send + 'static,
 {
     match fate(Message { kind, from: u64::from(from_server), to }) {
-        Fate::Deliver => call().await,
-        Fate::Delay(late) => {
+        Delivery::Deliver => call().await,
+        Delivery::Delay(late) => {
             let call = call();
             let sent = spawn(async move {
                 sleep(late).await;
@@ -30,7 +30,7 @@ where
                 Err(_) => std::future::pending().await,
             }
         }
-        Fate::Twice(late) => {
+        Delivery::Twice(late) => {
             let again = call();
             spawn(async move {
                 sleep(late).await;
@@ -38,17 +38,17 @@ where
             });
             call().await
         }
-        Fate::Lose => lost,
-        Fate::LoseAnswer => {
+        Delivery::Lose => lost,
+        Delivery::LoseAnswer => {
             let call = call();
             spawn(async move { drop(call.await) });
             std::future::pending().await
         }
-        Fate::Sever => {
+        Delivery::Sever => {
             drop(call().await);
             lost
         }
-        Fate::Stray(late) => {
+        Delivery::Stray(late) => {
             let call = call();
             spawn(async move {
                 sleep(late).await;
@@ -56,7 +56,7 @@ where
             });
             lost
         }
-        Fate::Hang => std::future::pending().await,
+        Delivery::Hang => std::future::pending().await,
     }
 }
 
@@ -76,18 +76,18 @@ pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
     let message = Message { kind, from: 1, to };
     let mut drawn = fate(message);
     // TCP resends a chunk over a repaired link. Entries go on hanging, to test their short timeout.
-    while matches!(drawn, Fate::Hang) && kind == "snapshot" {
+    while matches!(drawn, Delivery::Hang) && kind == "snapshot" {
         repaired().await;
         drawn = fate(message);
     }
     match drawn {
-        Fate::Deliver => true,
-        Fate::Delay(late) | Fate::Twice(late) => {
+        Delivery::Deliver => true,
+        Delivery::Delay(late) | Delivery::Twice(late) => {
             sleep(late).await;
             true
         }
-        Fate::Lose | Fate::LoseAnswer | Fate::Sever | Fate::Stray(_) => false,
-        Fate::Hang => std::future::pending().await,
+        Delivery::Lose | Delivery::LoseAnswer | Delivery::Sever | Delivery::Stray(_) => false,
+        Delivery::Hang => std::future::pending().await,
     }
 }
 
@@ -121,7 +121,10 @@ pub async fn wait_for_chunk(number: usize) {
 /// Returns true if a message to this address arrives, and its answer comes back.
 #[must_use]
 pub fn reaches(kind: &'static str, address: &str) -> bool {
-    matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Deliver | Fate::Delay(_) | Fate::Twice(_))
+    matches!(
+        fate(Message { kind, from: 1, to: server_at(address) }),
+        Delivery::Deliver | Delivery::Delay(_) | Delivery::Twice(_)
+    )
 }
 
 /// Returns the id of the server at a simulated address (`http://10.0.0.<id>:<port>`, with or
