@@ -140,17 +140,17 @@ impl Driver {
         self.eligibility.stops_clock.store(decisions.stops_clock, Ordering::Relaxed);
         self.isolate(decisions.isolation);
         if decisions.falls_silent != before.falls_silent {
-            let traffic = self.administrator.pool.traffic();
-            traffic.set_muted(decisions.falls_silent.is_some());
+            let resignation = self.administrator.pool.resignation();
+            resignation.set_muted(decisions.falls_silent.is_some());
             if let Some(motive) = decisions.falls_silent {
                 // A leader without a majority has said so, and falls silent again and again.
                 if motive == Motive::NoCommits {
                     let drops_large = self.eligibility.table.lock().links().iter().any(|link| link.drops_large);
                     tracing::warn!(drops_large, "this leader's entries reach no majority, so it lets the others elect");
                 }
-                traffic.set_motive(Some((own.term, motive)));
+                resignation.set_motive(Some((own.term, motive)));
             } else if own.leader == Some(own.id) && decisions.contact == Contact::Answering {
-                traffic.set_motive(None);
+                resignation.set_motive(None);
             }
         }
         match decisions.standstill {

@@ -53,7 +53,7 @@ impl Administrator {
             Ok(Some(leader)) => Ok(Some(leader)),
             Ok(None) => Err(AdminError::Stopped),
             Err(_) => {
-                self.pool.traffic().set_motive(None);
+                self.pool.resignation().set_motive(None);
                 Ok(None)
             }
         }
@@ -64,7 +64,7 @@ impl Administrator {
             Motive::BetterLinked => tracing::warn!(to, "this leader hands leadership over: {}", explain(motive)),
             _ => tracing::info!(to, "this leader hands leadership over: {}", explain(motive)),
         }
-        self.pool.traffic().set_motive(leading_term(&self.raft).map(|term| (term, motive)));
+        self.pool.resignation().set_motive(leading_term(&self.raft).map(|term| (term, motive)));
         self.raft.trigger().transfer_leader(to).await.map_err(|_| AdminError::Stopped)
     }
 

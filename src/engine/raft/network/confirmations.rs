@@ -128,7 +128,7 @@ impl Unconfirmed {
     async fn ask(&self, pool: &Pool, to: u64) -> Option<u64> {
         let address = &self.members.get_node(&to)?.peer;
         // Each read would dial a member that is down. The heartbeats notice when it is back.
-        if pool.is_disconnected(address) || pool.traffic().is_muted() {
+        if pool.is_disconnected(address) || pool.resignation().is_muted() {
             return None;
         }
         let (sender, vote) = (Some(pool.sender(to)), Some(codec::vote_to(&self.vote)));

@@ -3,7 +3,7 @@
 //!
 //! - [`append`] pipelines the replication stream.
 //! - [`snapshot`] sends a snapshot, and [`transfers`] tracks those in progress.
-//! - [`traffic`] counts the bytes in flight, and silences a leader that gives up.
+//! - [`traffic`] counts the bytes in flight, and [`resignation`] silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`pool`] keeps the connections, one for each [`lane`]. [`sockets`] opens them.
@@ -47,6 +47,7 @@ pub mod leader_contact;
 pub mod link;
 pub mod ping;
 pub mod pool;
+pub mod resignation;
 pub mod snapshot;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;

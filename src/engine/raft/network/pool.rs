@@ -17,6 +17,7 @@ use super::{
     MESSAGE_BYTES_MAX,
     append::Transport,
     link::asks::{CallClient, CallLink},
+    resignation::Resignation,
     sockets::{self, Dialer},
     traffic::Traffic,
     trouble::Troubles,
@@ -44,13 +45,14 @@ struct Inner {
     reached: Mutex<HashMap<(String, Lane), CallClient>>,
     troubles: Troubles,
     traffic: Traffic,
+    resignation: Resignation,
     dialer: Dialer,
 }
 
 impl Pool {
     pub fn new(cluster: u64, node: u64, dialer: Dialer) -> Self {
-        let (reached, troubles, traffic) = Default::default();
-        let inner = Inner { cluster, node, reached, troubles, traffic, dialer };
+        let (reached, troubles, traffic, resignation) = Default::default();
+        let inner = Inner { cluster, node, reached, troubles, traffic, resignation, dialer };
         Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
     }
 
@@ -81,6 +83,10 @@ impl Pool {
     /// Returns the state of this member's requests as a leader.
     pub fn traffic(&self) -> &Traffic {
         &self.inner.traffic
+    }
+
+    pub fn resignation(&self) -> &Resignation {
+        &self.inner.resignation
     }
 
     /// Builds the header that names the sender and the receiver of a message.

@@ -5,13 +5,12 @@ use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use ringfence_proto::peer::Motive;
 
 use crate::types::LogId;
 
@@ -28,8 +27,6 @@ pub fn transfer_time(bytes: usize) -> Duration {
 #[derive(Default)]
 pub struct Traffic {
     streams: Mutex<Streams>,
-    is_muted: AtomicBool,
-    motive: Mutex<Option<(u64, Motive)>>,
 }
 
 #[derive(Default)]
@@ -78,26 +75,6 @@ impl Traffic {
     pub fn announced(&self) -> Option<LogId> {
         let streams = self.streams.lock();
         streams.open.iter().fold(streams.announced, |newest, (_, entry)| newest.max(*entry.lock()))
-    }
-
-    /// Stops or resumes heartbeats and new replication streams. Open streams go on.
-    pub fn set_muted(&self, is_muted: bool) {
-        self.is_muted.store(is_muted, Ordering::Relaxed);
-    }
-
-    /// Whether this leader lets the others hold an election.
-    pub fn is_muted(&self) -> bool {
-        self.is_muted.load(Ordering::Relaxed)
-    }
-
-    /// Records the term in which this member gives up leading, and why.
-    pub fn set_motive(&self, motive: Option<(u64, Motive)>) {
-        *self.motive.lock() = motive;
-    }
-
-    /// The last term in which this member gave up leading, and why.
-    pub fn motive(&self) -> Option<(u64, Motive)> {
-        *self.motive.lock()
     }
 }
 

@@ -131,7 +131,7 @@ impl Link {
     /// Fails if this member is muted or quarantined. This check keeps a quarantined leader from
     /// replicating entries if it couldn't hand leadership over.
     fn expect_may_send(&self) -> Result<(), Status> {
-        if self.network.participation.stage() != Stage::Quarantined && !self.network.pool.traffic().is_muted() {
+        if self.network.participation.stage() != Stage::Quarantined && !self.network.pool.resignation().is_muted() {
             return Ok(());
         }
         Err(Status::unavailable("this member is quarantined, or gives up leading"))
