@@ -209,7 +209,7 @@ async fn tried(
 async fn found(image: &Path) -> Result<Found> {
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let settings = NodeSettings::new(CLUSTER, NODE, listen, DataPlace::Directory(image.join(DATA)));
-    let mut open = match disk::open(&settings, Arc::new(Failure::default())) {
+    let mut open = match disk::open(&settings, Arc::new(Failure::default()), &Default::default()) {
         Ok(open) => open,
         Err(StartError::HalfRestored { .. }) => return Ok(Found::CutOff),
         Err(error) => return Err(error.into()),

@@ -175,7 +175,7 @@ impl Worker {
     pub fn open(root: &Path) -> Result<Self> {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let settings = NodeSettings::new(CLUSTER, NODE, listen, DataPlace::Directory(root.join(DATA)));
-        let disk = disk::open(&settings, Arc::new(Failure::default()))?;
+        let disk = disk::open(&settings, Arc::new(Failure::default()), &Default::default())?;
         Ok(Self { disk, promise: Promise::default() })
     }
 

@@ -47,7 +47,8 @@ pub fn while_stopped(settings: &NodeSettings) {
     let place = Paths::new(directory).snapshots();
     let remove = || {
         let _lock = disk::lock(directory).map_err(io::Error::other)?;
-        let (snapshots, _) = Snapshots::open(Arc::new(RealFiles::open(&place)?), settings.cluster)?;
+        let (snapshots, _) =
+            Snapshots::open(Arc::new(RealFiles::open(&place)?), settings.cluster, &Default::default())?;
         snapshots.remove_unfinished()?;
         snapshots.keep_only_newest()
     };

@@ -24,7 +24,11 @@ pub fn blank(log_id: LogId) -> LogEntry {
 }
 
 pub fn open_disk(id: u64, data: DataPlace) -> Result<Disk, StartError> {
-    disk::open(&NodeSettings::new(CLUSTER, id, ([127, 0, 0, 1], 0).into(), data), Default::default())
+    disk::open(
+        &NodeSettings::new(CLUSTER, id, ([127, 0, 0, 1], 0).into(), data),
+        Default::default(),
+        &Default::default(),
+    )
 }
 
 /// Creates a temporary directory, in memory if possible. It suits tests that cut no power, where

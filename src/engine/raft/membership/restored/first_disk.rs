@@ -84,9 +84,9 @@ impl FirstDisk<'_> {
         let members = Membership::new(vec![BTreeSet::from([own.id])], nodes).map_err(io::Error::other)?;
         let meta =
             SnapshotMeta { last_log_id: Some(first), last_membership: StoredMembership::new(Some(first), members) };
-        Snapshots::open(files.clone(), cluster)?.0.write(&meta, state)?;
+        Snapshots::open(files.clone(), cluster, &Default::default())?.0.write(&meta, state)?;
         // Verify the snapshot by reopening it, as a starting server would.
-        if Snapshots::open(files, cluster)?.0.current().is_none_or(|(found, _)| found != meta) {
+        if Snapshots::open(files, cluster, &Default::default())?.0.current().is_none_or(|(found, _)| found != meta) {
             return Err(io::Error::other("the snapshot that was written can't be read back"));
         }
         let identity = Identity {

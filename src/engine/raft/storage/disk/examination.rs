@@ -129,7 +129,7 @@ fn read_once(
     let identity = scan::mark::<pb::Identity>(log.reader(), Mark::Identity).map_err(in_log)?;
     identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, path))?;
     let scan = Scan::of(log.reader()).map_err(in_log)?;
-    let (snapshots, mut skipped) = Snapshots::open_with(files, settings.cluster, progress).map_err(at)?;
+    let (snapshots, mut skipped) = Snapshots::open(files, settings.cluster, progress).map_err(at)?;
     let flaw = |(name, error): &(String, io::Error)| Flaw::new(&paths.snapshots().join(name), &error.to_string());
     let unreadable: Vec<Flaw> = skipped.iter().map(flaw).collect();
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);

@@ -79,12 +79,7 @@ impl Disk {
 }
 
 /// Opens the disk and verifies all of its contents. This call blocks.
-pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
-    open_with(settings, failure, &Progress::default())
-}
-
-/// Opens the disk like [`open`], and notes its steps in `progress`.
-pub fn open_with(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress) -> Result<Disk, StartError> {
+pub fn open(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress) -> Result<Disk, StartError> {
     let home: Arc<dyn Home> = match &settings.data {
         DataPlace::Directory(path) => Arc::new(Paths::new(path)),
         DataPlace::Memory(disk) => Arc::new(disk.open()),
@@ -183,7 +178,7 @@ fn begin_repair(
     ringfence_probes::plant!(AnyInstanceRepairs => let identity = pb::Identity { instance: 0, ..identity });
     let repair = Repair::begin(home.clone(), file, flaw.clone()).map_err(at)?.map_err(refused)?;
     let identity = write_identity(&*repair.standby, identity).map_err(at)?;
-    let (snapshots, _) = Snapshots::open(repair.standby.clone(), settings.cluster).map_err(at)?;
+    let (snapshots, _) = Snapshots::open(repair.standby.clone(), settings.cluster, &Progress::default()).map_err(at)?;
     let engine = repair.standby.clone();
     Ok(Opened { engine, identity, scan: Scan::default(), snapshots, repair: Some(Arc::new(repair)) })
 }

@@ -112,12 +112,7 @@ struct Inner {
 impl Snapshots {
     /// Opens the directory, reads the newest intact snapshot, and caches its decoded state. Also
     /// returns the name and the error of each newer file. Changes nothing on disk.
-    pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Skipped)> {
-        Self::open_with(files, cluster, &Progress::default())
-    }
-
-    /// Opens the directory like [`Snapshots::open`], and notes its steps in `progress`.
-    pub fn open_with(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Skipped)> {
+    pub fn open(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Skipped)> {
         let mut names = files.list()?;
         names.retain(|name| name.ends_with(SUFFIX));
         names.sort();

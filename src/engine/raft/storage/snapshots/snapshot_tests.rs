@@ -87,7 +87,7 @@ fn contents(files: &dyn Files, name: &str) -> Vec<u8> {
 #[test]
 fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
     for (files, _directory) in both() {
-        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
         assert!(refused.is_empty() && snapshots.current().is_none());
         let states: Vec<State> = (1..=4).map(state).collect();
         for (state, index) in states.iter().zip(1..) {
@@ -98,7 +98,7 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
         // An interrupted write leaves a file that isn't a snapshot.
         files.create("9.tmp").unwrap().sync().unwrap();
 
-        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
         assert!(refused.is_empty(), "{refused:?}");
         assert_eq!(snapshots.current().unwrap().0, meta(40));
         snapshots.remove_unfinished().unwrap();
@@ -112,7 +112,7 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
         file.sync().unwrap();
         drop(file);
 
-        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+        let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
         assert_eq!(refused.len(), 1, "{refused:?}");
         assert_eq!(refused[0].0, newest);
         let (current, file) = snapshots.current().unwrap();
@@ -130,7 +130,7 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
 fn a_snapshot_that_only_the_page_cache_has_is_refused() {
     let disk = MemoryDisk::new();
     let files = Arc::new(disk.open());
-    let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+    let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
     snapshots.write(&meta(1), &state(1)).unwrap();
     snapshots.write(&meta(2), &state(2)).unwrap();
     let newest = files.list().unwrap().into_iter().max().unwrap();
@@ -143,7 +143,7 @@ fn a_snapshot_that_only_the_page_cache_has_is_refused() {
     disk.fail_syncs(false);
     assert_eq!(contents(&*files, &newest), bytes, "the cache has it");
 
-    let (snapshots, refused) = Snapshots::open(files, CLUSTER).unwrap();
+    let (snapshots, refused) = Snapshots::open(files, CLUSTER, &Default::default()).unwrap();
     assert_eq!(Vec::from_iter(refused.into_iter().map(|(name, _)| name)), [newest]);
     assert_eq!(snapshots.current().unwrap().0, meta(1));
 }
@@ -151,7 +151,7 @@ fn a_snapshot_that_only_the_page_cache_has_is_refused() {
 #[test]
 fn a_received_snapshot_counts_only_once_installed() {
     for (files, _directory) in both() {
-        let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER).unwrap();
+        let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
         snapshots.write(&meta(1), &state(1)).unwrap();
         let sent = written(&state(3));
 
