@@ -50,10 +50,7 @@ impl Cache {
     /// Adds the next entry.
     pub fn push(&mut self, entry: LogEntry) {
         let (now, index) = (Instant::now(), entry.log_id.index);
-        // A former leader's last entries are still needed, so they don't age while nobody leads.
-        if self.entries.back().is_some_and(|last| last.log_id.leader_id != entry.log_id.leader_id) {
-            self.noted = Some((now, index));
-        } else if self.noted.is_none_or(|(noted, _)| now.duration_since(noted) >= AGE) {
+        if self.noted.is_none_or(|(noted, _)| now.duration_since(noted) >= AGE) {
             self.old = self.noted.replace((now, index)).map_or(0, |(_, index)| index);
         }
         self.bytes += weight(&entry);
@@ -138,8 +135,5 @@ mod tests {
         assert_eq!(cache.first(), Some(3), "entries that aren't durable stay cached, however old");
         cache.durable(5);
         assert_eq!(cache.first(), Some(4), "the newest stay");
-        cache.push(blank(log_id(2, 6)));
-        cache.durable(6);
-        assert_eq!(cache.first(), Some(4), "an election evicts nothing");
     }
 }
