@@ -9,9 +9,5 @@ pub use mimalloc::MiMalloc as Allocator;
 /// mimalloc returns memory by itself only while the program keeps freeing memory. Without this
 /// call, an idle server would keep all the memory that it needed at startup.
 pub fn give_back() {
-    // SAFETY: `mi_collect` may be called at any time, by any thread.
-    #[allow(unsafe_code, reason = "the allocator is written in C")]
-    unsafe {
-        libmimalloc_sys::mi_collect(true);
-    }
+    mimalloc::collect(true);
 }

@@ -18,7 +18,7 @@ pub const SCRIPTS: &str = "redis/script/";
 const ENTRY_BYTES: usize = 256;
 
 pub fn hash_of(source: &[u8]) -> String {
-    format!("{:x}", Sha1::digest(source))
+    Sha1::digest(source).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub fn key_of_script(hash: &str) -> Bytes {

@@ -28,12 +28,13 @@ async fn sasl(cluster: &TestCluster, user: &str, password: &str) -> Result<Zk, i
     let challenge = text(&challenge);
     let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
     let secret = Md5::digest(format!("{user}:zk-sasl-md5:{password}"));
-    let session = Md5::new_with_prefix(secret).chain_update(format!(":{nonce}:c:other")).finalize();
-    let request = Md5::digest("AUTHENTICATE:zookeeper/zk-sasl-md5");
-    let hash = Md5::digest(format!("{session:x}:{nonce}:00000001:c:auth:{request:x}"));
+    let hex = |hash: Md5| format!("{:032x}", u128::from_be_bytes(hash.finalize().into()));
+    let session = hex(Md5::new_with_prefix(secret).chain_update(format!(":{nonce}:c:other")));
+    let request = hex(Md5::new_with_prefix("AUTHENTICATE:zookeeper/zk-sasl-md5"));
+    let hash = hex(Md5::new_with_prefix(format!("{session}:{nonce}:00000001:c:auth:{request}")));
     let response = format!(
         "username=\"{user}\",realm=\"zk-sasl-md5\",nonce=\"{nonce}\",nc=00000001,cnonce=\"c\",authzid=\"other\",\
-         digest-uri=\"zookeeper/zk-sasl-md5\",response={hash:x},qop=auth"
+         digest-uri=\"zookeeper/zk-sasl-md5\",response={hash},qop=auth"
     );
     zk.call(Request::Sasl { token: bytes(&response) }).await.map(|_| zk)
 }

@@ -96,9 +96,10 @@ fn verify(token: &[u8], nonce: &str, users: &SaslUsers) -> Result<Step, Failure>
     // `authzid`.
     let authzid = optional("authzid").map(|id| format!(":{id}")).unwrap_or_default();
     let hash = |secret: &[u8], method: &str| {
+        let hex = |hash: Md5| format!("{:032x}", u128::from_be_bytes(hash.finalize().into()));
         let session = Md5::new_with_prefix(Md5::digest(secret)).chain_update(format!(":{nonce}:{cnonce}{authzid}"));
-        let (session, request) = (session.finalize(), Md5::digest(format!("{method}:{uri}")));
-        format!("{:x}", Md5::digest(format!("{session:x}:{nonce}:00000001:{cnonce}:auth:{request:x}")))
+        let (session, request) = (hex(session), hex(Md5::new_with_prefix(format!("{method}:{uri}"))));
+        hex(Md5::new_with_prefix(format!("{session}:{nonce}:00000001:{cnonce}:auth:{request}")))
     };
     // Accept both encodings. The RFC says to hash each part as Latin-1 where possible, but some
     // clients always hash UTF-8.
