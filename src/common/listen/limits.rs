@@ -112,6 +112,9 @@ pub const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// How long a request's headers may take over HTTP/1.1.
 pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long a JSON request's body may take. That is time for the largest one on a very slow link.
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How long an HTTP or gRPC connection may idle between requests. It must exceed the idle timeout
 /// of load balancers, or they may send a request on a connection that we are closing. The default
 /// idle timeout is one minute for Amazon's load balancers, and ten minutes for Google's.

@@ -1,6 +1,6 @@
 //! Programs that leak connections, to a process that may open only a few files.
 
-use std::process::Stdio;
+use std::{process::Stdio, time::Duration};
 
 use ringfence_harness::{
     TestCluster,
@@ -9,7 +9,11 @@ use ringfence_harness::{
     wait::{until, within},
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
 
 use crate::{
     common::words,
@@ -90,4 +94,19 @@ async fn leaks_leave_a_gateway_files_for_its_services() {
     early.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
     let answer = read_to(&mut early, "\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+}
+
+/// Takes a minute, which is the limit on a body.
+#[tokio::test]
+async fn a_client_that_stalls_in_a_body_loses_its_connection() {
+    let cluster = TestCluster::of(TestCluster::steady(1)).await;
+    let stall = async |path: &str, code: &str| {
+        let mut stream = TcpStream::connect(cluster.node(1).client_address()).await.unwrap();
+        let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 9";
+        stream.write_all(format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n{{").as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        timeout(Duration::from_secs(300), stream.read_to_string(&mut answer)).await.expect(path).unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {code}")) && answer.contains("nothing was done"), "{answer}");
+    };
+    tokio::join!(stall("/v1/sessions", "408"), stall("/v3/kv/put", "504"), stall("/v3/watch", "504"));
 }

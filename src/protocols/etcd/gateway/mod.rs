@@ -25,7 +25,10 @@ use axum::{
 use bytes::{Buf, Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
-use ringfence_listen::{limits::MESSAGE_BYTES_MAX, messages::Messages};
+use ringfence_listen::{
+    limits::{BODY_TIMEOUT, MESSAGE_BYTES_MAX},
+    messages::Messages,
+};
 use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use serde_json::json;
 use tonic::{Code, Status, Streaming, client::Grpc, metadata::MetadataMap, service::Routes};
@@ -94,13 +97,13 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     let codec = Codec { answer: method.output() };
     if method.is_client_streaming() {
         let mut input = JsonRequests { body: body.into_data_stream(), read: BytesMut::new(), message: method.input() };
-        let first = input.next().await.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
+        let first = in_time(input.next()).await?.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
         // Unreadable input ends the stream of requests.
         let rest = stream::unfold(input, |mut input| async { Some((input.next().await?.ok()?, input)) });
         let requests = tonic::Request::from_parts(metadata, head.extensions, stream::iter([first]).chain(rest));
         return Ok(lines(calls.streaming(requests, path, codec).await?, method.output()));
     }
-    let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await.map_err(|_| crate::errors::TOO_LARGE)?;
+    let body = in_time(axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await?.map_err(|_| crate::errors::TOO_LARGE)?;
     let message = from_json(method.input(), if body.trim_ascii().is_empty() { b"{}" } else { &body })?;
     let request = tonic::Request::from_parts(metadata, head.extensions, message);
     if method.is_server_streaming() {
@@ -112,6 +115,16 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     let text = offload_if_large(held.is_some(), move || to_json(&answer))?;
     let head = [(CONTENT_TYPE, "application/json".to_owned()), (CONTENT_LENGTH, text.len().to_string())];
     Ok((head, held.map(Extension), text).into_response())
+}
+
+/// Without a limit, a client that stalls in its request would keep the connection for ever.
+async fn in_time<T>(reading: impl Future<Output = T>) -> Result<T, Status> {
+    tokio::time::timeout(BODY_TIMEOUT, reading).await.map_err(|_| {
+        Status::deadline_exceeded(format!(
+            "the request didn't arrive within {} s; nothing was done",
+            BODY_TIMEOUT.as_secs()
+        ))
+    })
 }
 
 /// Extracts gRPC metadata from the HTTP headers: `authorization`, and the headers with the

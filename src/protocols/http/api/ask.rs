@@ -1,6 +1,6 @@
 //! A parsed request, and helpers that all handlers share.
 
-use std::{net::SocketAddr, time::Duration};
+use std::net::SocketAddr;
 
 use axum::{
     body::{Body, HttpBody, to_bytes},
@@ -18,6 +18,7 @@ use ringfence_core::{
     limits::{self, OWNER_BYTES_MAX},
 };
 use ringfence_listen::Line;
+use ringfence_listen::limits::BODY_TIMEOUT;
 use ringfence_service::{Freshness, Remark, Service};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -29,10 +30,6 @@ use super::{
     path,
 };
 use crate::Problem;
-
-/// The timeout for receiving a request body. It is long enough to receive the largest body over a
-/// very slow connection.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The default number of entries in a response.
 const PAGE: u64 = 100;
