@@ -65,9 +65,9 @@ build_programs() {
     MALLOC_CONF=$rustc_malloc nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
-# The PYTHONPATH of a script that imports `testbed`, the package in tests/support.
+# The PYTHONPATH of a script that imports from scripts/internal, or `testbed` from tests/support.
 # shellcheck disable=SC2034
-python_path=$PWD/scripts:$PWD/tests/support
+python_path=$PWD/scripts/internal:$PWD/tests/support
 
 # Prints the directory of the programs on PATH, or fails if one of the three is missing.
 installed_programs() {

@@ -28,12 +28,13 @@ NODE_TOOLS = (
     "@types/node@20.19.0 etcd3@1.1.2 @grpc/grpc-js@1.14.7"
 )
 # The folders whose modules other folders import.
-SHARED = ["scripts", "tests/support", "tests/compat/languages", "tests/compat/clients"]
+SHARED = ["scripts/internal", "tests/support", "tests/compat/languages", "tests/compat/clients"]
 # The checks of these files need a built package. The steps verify/packages, verify/page and
 # `libraries` run them.
 PACKAGED = re.compile(
     r"src/(python/.*\.py|node/.*js|go/.*\.go|java/.*\.java|protocols/http/page/.*js)"
-    r"|tests/compat/clients/([^/]*\.mjs|go/.*|java/.*)|(tests/compat|scripts/orders)/page/.*js"
+    r"|tests/compat/clients/([^/]*\.mjs|go/.*|java/.*)"
+    r"|(tests/compat|scripts/internal/orders)/page/.*js"
 )
 TYPED_WITH_THE_PACKAGE = Path("tests/compat/clients")
 PAGES_WITH_PROGRAMS = ["from-redis", "from-zookeeper"]

@@ -73,7 +73,7 @@ overload_tests() { with_own_tmp cargo_test --workspace --test overload -- "$@"; 
 # Runs the tests of the crates that aren't default members.
 tool_tests() {
     local found line code=0
-    found=$(python3 -B scripts/find_tests.py --tools) || return
+    found=$(python3 -B scripts/internal/find_tests.py --tools) || return
     while read -r line <&3; do with_own_tmp cargo_test $line || code=1; done 3<<<"$found"
     return "$code"
 }
@@ -125,7 +125,8 @@ package_sample() {
 }
 
 benchmark_tests() {
-    python -m unittest benchmark.tests && scripts/zookeeper classpath scripts/benchmark/Load.java
+    python -m unittest benchmark.tests &&
+        scripts/zookeeper classpath scripts/internal/benchmark/Load.java
 }
 
 upgrade_last_release() { find_last_release && scripts/upgrade --from "$RINGFENCE_LAST_RELEASE/ringfenced"; }

@@ -7,7 +7,7 @@ measure_coverage() {
     [[ $# -le 2 && "$seeds $first" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] ||
         { say "--coverage takes the number of seeds and the first seed, as in: --coverage 1000 1" && return 2; }
     llvm=$(llvm_tools)
-    RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/coverage/rustc \
+    RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/internal/coverage/rustc \
         cargo_simulated build --locked --profile simulation -p ringfence-simulation --bin simulation
     rm -rf "$out" && mkdir -p "$out"
     cp "$target_simulated/simulation/simulation" "$out"
@@ -20,7 +20,7 @@ measure_coverage() {
         xargs -L1 -P "$(getconf _NPROCESSORS_ONLN)" "$out/simulation" --jobs 1 >"$out/seeds.txt" 2>&1 || code=1
     "$llvm/llvm-profdata" merge --sparse "$out"/*.profraw -o "$out/profile"
     "$llvm/llvm-cov" export --format=lcov --skip-functions --instr-profile="$out/profile" "$out/simulation" |
-        python3 -B scripts/coverage/report.py "$out/unreached.txt"
+        python3 -B scripts/internal/coverage/report.py "$out/unreached.txt"
     ((code == 0)) || say "Some seeds failed; see $out/seeds.txt."
     return "$code"
 }

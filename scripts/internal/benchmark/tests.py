@@ -32,7 +32,7 @@ from . import (
 from .measuring import NoResult
 from .systems.setting import SETTINGS, Setting, delay_program
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 def figures(p50_ms: float, p99_ms: float, ops_per_s: float = 180) -> dict[str, float]:
@@ -149,7 +149,8 @@ class Benchmark(unittest.TestCase):
         for directory, wanted in ("own", "built\n"), ("given", ""):
             Path(directory, "examples").mkdir(parents=True)
             Path(directory, "examples/load").touch(0o755)
-            command = ["bash", "-ec", script, f"{ROOT}/scripts/benchmark/programs.sh", directory]
+            programs = f"{ROOT}/scripts/internal/benchmark/programs.sh"
+            command = ["bash", "-ec", script, programs, directory]
             self.assertEqual(subprocess.check_output(command, text=True), wanted)
 
     def test_delays_are_never_shorter_than_stated(self) -> None:

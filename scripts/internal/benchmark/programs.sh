@@ -39,7 +39,7 @@ find_etcd() {
     local etcd
     etcd=$(realpath -m "${RINGFENCE_ETCD:-$target/tools/etcd/bin}")
     if [[ -z ${RINGFENCE_ETCD:-} ]] && command -v go >/dev/null; then
-        go build -C scripts/benchmark/etcd-server -o "$etcd/etcd" .
+        go build -C scripts/internal/benchmark/etcd-server -o "$etcd/etcd" .
     fi
     PATH=$etcd:$PATH
     command -v etcd >/dev/null || { say "$0 needs Go to build etcd, or an installed etcd."; exit 2; }

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto/ringfence/v1"
 PAGE = ROOT / "docs/api.md"
 # These come first; all other files follow in alphabetical order.
