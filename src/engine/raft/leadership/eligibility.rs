@@ -11,7 +11,6 @@ use std::{
 };
 
 use futures::future::select;
-use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
