@@ -1,14 +1,12 @@
 //! Applies an entry: runs its requests in order, and dispatches each command to its module.
 
-use std::sync::Arc;
-
 use crate::command::{Command, Entry, Request, RequestId};
 use crate::hash;
 use crate::levels::{LEVEL_ETCD, LEVEL_INSTANCE};
 use crate::limits;
 use crate::outcome::{EndedBy, Outcome, Reply};
 use crate::refusal::Refusal;
-use crate::sessions::retry::FirstReply;
+use crate::sessions::first_reply::FirstReply;
 use crate::state::State;
 use crate::step::{Step, tag};
 
@@ -52,12 +50,12 @@ impl Step<'_> {
         if let Some(first) = first {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::RETRY_REMEMBERED);
-            return Result::clone(&first.result);
+            return first.result();
         }
         self.state.admit(request)?;
         let result = self.command(request);
         // Cache the reply for retries, unless the command has just closed the session.
-        let first = FirstReply { command: hash, result: Arc::new(result.clone()) };
+        let first = FirstReply::new(hash, &result);
         let bytes_max = limits::at(self.state.level).retry_bytes_max;
         let remembered = self.state.sessions.retries(id.session, |retries| {
             retries.remember(id.sequence, first, keeps_from.min(id.sequence), bytes_max);

@@ -114,7 +114,8 @@ impl Digest {
 /// Hashes a command. The hash distinguishes a retry from a different request that reuses the
 /// sequence number.
 pub(crate) fn command(command: &Command) -> u64 {
-    let mut digest = Digest::default();
+    // Most commands fit, so the buffer needn't grow.
+    let mut digest = Digest(Vec::with_capacity(256));
     feed_command(&mut digest, command);
     digest.chain(0)
 }

@@ -239,7 +239,7 @@ impl Query for FirstAnswer<'_> {
         state.admit_caller(self.0)?;
         let session = state.sessions.alive(*session, state.clock_ms)?;
         let first = session.recall(*sequence, hash::command(command), state.level)?;
-        Ok(first.map(|first| Result::clone(&first.result)))
+        Ok(first.map(|first| first.result()))
     }
 }
 

@@ -11,6 +11,7 @@
 pub(crate) mod bound_keys;
 pub(crate) mod ends;
 pub(crate) mod expiry;
+pub(crate) mod first_reply;
 pub(crate) mod lifecycle;
 pub(crate) mod retry;
 
@@ -19,7 +20,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use self::bound_keys::BoundKeys;
-use self::retry::{FirstReply, Retries};
+use self::first_reply::FirstReply;
+use self::retry::Retries;
 use crate::command::{OpenSession, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
 use crate::refusal::Refusal;

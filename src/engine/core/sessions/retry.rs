@@ -13,18 +13,11 @@
 //!   [`Refusal::ReplyNotKept`]. Its sequence number stays in the table, so that a retry doesn't
 //!   apply the request again.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
 
-use imbl::OrdMap;
-
-use crate::keyspace::version::KeyVersion;
+use super::first_reply::FirstReply;
 use crate::limits::{RETRY_REPLIES_MAX, RETRY_REPLY_BYTES_SMALL};
-use crate::outcome::{ClaimView, OpReply, Reply};
 use crate::refusal::Refusal;
-
-/// The fixed overhead in bytes that is counted for a reply and for each item in it, in addition to
-/// keys and values.
-const PART_BYTES: usize = 128;
 
 /// The overhead per reply in [`Retries::memory`].
 const REPLY_BYTES: usize = 320;
@@ -34,25 +27,10 @@ const REPLY_BYTES: usize = 320;
 pub(crate) struct Retries {
     /// The highest sequence number used, 0 for none.
     pub highest: u64,
-    replies: OrdMap<u64, FirstReply>,
+    /// In sequence order. Most numbers arrive in that order, so a write touches only the two ends.
+    replies: VecDeque<(u64, FirstReply)>,
     /// The total size of the replies.
     bytes: usize,
-}
-
-/// The reply to a request's first attempt, kept for retries.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct FirstReply {
-    /// The command's hash, to detect a different request that reuses the sequence number.
-    pub command: u64,
-    pub result: Arc<Result<Reply, Refusal>>,
-}
-
-impl FirstReply {
-    /// Returns the reply's size. A refusal counts as 0, because it is small and evicting it would
-    /// save nothing.
-    fn bytes(&self) -> usize {
-        self.result.as_ref().as_ref().map_or(0, reply_bytes)
-    }
 }
 
 impl Retries {
@@ -70,7 +48,7 @@ impl Retries {
         if sequence == 0 {
             return Err(Refusal::InvalidArgument("sequence numbers begin at 1".to_owned()));
         }
-        match self.replies.get(&sequence) {
+        match self.place(sequence).ok().map(|place| &self.replies[place].1) {
             Some(first) if first.command == command => Ok(Some(first)),
             Some(_) => Err(Refusal::SequenceReused { sequence }),
             None if sequence < self.oldest() => Err(Refusal::SequenceTooOld { sequence, oldest: self.oldest() }),
@@ -82,12 +60,16 @@ impl Retries {
     /// `keeps_from`, and evicts large replies to stay within `bytes_max`.
     pub fn remember(&mut self, sequence: u64, first: FirstReply, keeps_from: u64, bytes_max: usize) {
         debug_assert!(sequence >= self.oldest() && sequence > 0, "recall would have refused it");
+        debug_assert!(sequence >= keeps_from, "the newest reply stays");
         self.highest = self.highest.max(sequence);
-        self.insert(sequence, first);
+        // Drop first, so that a full table doesn't grow.
         let oldest = self.oldest().max(keeps_from);
-        while let Some((gone, _)) = self.replies.get_min().filter(|(sequence, _)| *sequence < oldest) {
-            let gone = *gone;
-            self.remove(gone);
+        while let Some((_, gone)) = self.replies.pop_front_if(|(sequence, _)| *sequence < oldest) {
+            self.bytes -= gone.bytes();
+        }
+        self.insert(sequence, first);
+        if self.replies.capacity() > 4 * self.replies.len() {
+            self.replies.shrink_to(4.max(2 * self.replies.len()));
         }
         self.evict(sequence, bytes_max);
     }
@@ -106,7 +88,7 @@ impl Retries {
         if sequence == 0 || sequence < self.oldest() || sequence > self.highest {
             return Err(format!("sequence {sequence} is outside the retry window that ends at {}", self.highest));
         }
-        if self.replies.contains_key(&sequence) {
+        if self.place(sequence).is_ok() {
             return Err(format!("sequence {sequence} is remembered twice"));
         }
         self.insert(sequence, first);
@@ -124,27 +106,30 @@ impl Retries {
     /// # Errors
     /// A description of the broken invariant.
     pub fn verify(&self, bytes_max: usize) -> Result<(), String> {
-        let bytes: usize = self.replies.values().map(FirstReply::bytes).sum();
+        let bytes: usize = self.iter().map(|(_, first)| first.bytes()).sum();
         if bytes != self.bytes || bytes > bytes_max {
             return Err(format!("replies have {bytes} bytes, counted as {}, of {bytes_max}", self.bytes));
         }
         let known = |sequence: &u64| (self.oldest()..=self.highest).contains(sequence);
-        match self.replies.keys().find(|sequence| !known(sequence)) {
+        match self.iter().map(|(sequence, _)| sequence).find(|sequence| !known(sequence)) {
             Some(sequence) => Err(format!("sequence {sequence} is remembered, and the highest is {}", self.highest)),
             None => Ok(()),
         }
     }
 
-    fn insert(&mut self, sequence: u64, first: FirstReply) {
-        self.bytes += first.bytes();
-        if let Some(before) = self.replies.insert(sequence, first) {
-            self.bytes -= before.bytes();
+    /// Returns the place of this number's reply, or else the place where it belongs.
+    fn place(&self, sequence: u64) -> Result<usize, usize> {
+        if self.replies.back().is_none_or(|(last, _)| *last < sequence) {
+            return Err(self.replies.len());
         }
+        self.replies.binary_search_by_key(&sequence, |(sequence, _)| *sequence)
     }
 
-    fn remove(&mut self, sequence: u64) {
-        if let Some(gone) = self.replies.remove(&sequence) {
-            self.bytes -= gone.bytes();
+    fn insert(&mut self, sequence: u64, first: FirstReply) {
+        self.bytes += first.bytes();
+        match self.place(sequence) {
+            Ok(place) => self.bytes -= std::mem::replace(&mut self.replies[place].1, first).bytes(),
+            Err(place) => self.replies.insert(place, (sequence, first)),
         }
     }
 
@@ -154,7 +139,7 @@ impl Retries {
         if self.bytes <= bytes_max {
             return;
         }
-        if self.replies.get(&newest).is_some_and(|first| first.bytes() > bytes_max) {
+        if self.place(newest).is_ok_and(|place| self.replies[place].1.bytes() > bytes_max) {
             self.give_up(newest);
         }
         let large = self.iter().filter(|(_, first)| first.bytes() > RETRY_REPLY_BYTES_SMALL);
@@ -171,65 +156,13 @@ impl Retries {
     }
 
     fn give_up(&mut self, sequence: u64) {
-        let Some(FirstReply { command, result }) = self.replies.get(&sequence).cloned() else { return };
-        if let Ok(reply) = result.as_ref() {
-            let result = Arc::new(Err(not_kept(reply)));
-            self.insert(sequence, FirstReply { command, result });
-        }
+        let Ok(place) = self.place(sequence) else { return };
+        let first = &mut self.replies[place].1;
+        self.bytes -= first.bytes();
+        first.give_up();
     }
 
     fn oldest(&self) -> u64 {
         self.highest.saturating_sub(RETRY_REPLIES_MAX as u64 - 1).max(1)
     }
-}
-
-/// Returns the refusal that replaces an evicted reply.
-fn not_kept(reply: &Reply) -> Refusal {
-    let (revision, succeeded) = match reply {
-        Reply::Txn(reply) => (reply.revision, reply.succeeded),
-        Reply::Tree(reply) => (reply.revision, reply.results.is_ok()),
-        Reply::Claimed(view) => (view.mod_revision, true),
-        _ => (0, true),
-    };
-    Refusal::ReplyNotKept { revision, succeeded }
-}
-
-/// Returns the size that a reply counts towards the table's limit. The size must be the same on
-/// every machine, so it doesn't depend on memory layout.
-fn reply_bytes(reply: &Reply) -> usize {
-    PART_BYTES
-        + match reply {
-            Reply::Txn(reply) => reply.results.iter().map(op_bytes).sum(),
-            Reply::Tree(reply) => reply.results.iter().flatten().map(|done| PART_BYTES + done.path.len()).sum(),
-            Reply::SessionsRenewed(ttls) => ttls.len() * 16,
-            Reply::Claimed(view) | Reply::Released(view) => claim_bytes(view),
-            Reply::Compacted
-            | Reply::SessionOpened { .. }
-            | Reply::SessionAttached { .. }
-            | Reply::SessionClosed { .. }
-            | Reply::Done
-            | Reply::PermitsSet
-            | Reply::Proclaimed
-            | Reply::RevisionAdvanced { .. }
-            | Reply::AccessChanged { .. }
-            | Reply::LevelRaised { .. } => 0,
-        }
-}
-
-fn op_bytes(reply: &OpReply) -> usize {
-    PART_BYTES
-        + match reply {
-            OpReply::Put { key, prev } => key.len() + prev.as_ref().map_or(0, key_bytes),
-            OpReply::Delete { prev, .. } => prev.iter().map(key_bytes).sum(),
-            OpReply::Range(answer) => answer.keys.iter().map(key_bytes).sum(),
-            OpReply::Txn(reply) => reply.results.iter().map(op_bytes).sum(),
-        }
-}
-
-fn key_bytes(view: &KeyVersion) -> usize {
-    PART_BYTES + view.key.len() + view.value.len()
-}
-
-fn claim_bytes(view: &ClaimView) -> usize {
-    PART_BYTES + view.key.len() + view.value.len() + view.session_owner.len()
 }

@@ -26,7 +26,6 @@ use crate::hash::Digest;
 use crate::keyspace::span::below;
 use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_TREE};
 use crate::limits::{self, KEY_BYTES_MAX};
-use crate::outcome::Reply;
 use crate::state::State;
 use crate::step::Step;
 use crate::tree::command::Lifetime;
@@ -70,9 +69,8 @@ impl State {
             return self.level.min(LEVEL_LARGE_TREE);
         }
         let mut replies = self.sessions.iter().flat_map(|(_, session)| session.retries.iter());
-        let needs_tree = self.nodes.iter().next().is_some()
-            || self.ends.len() > 0
-            || replies.any(|(_, first)| matches!(*first.result, Ok(Reply::Tree(_))));
+        let needs_tree =
+            self.nodes.iter().next().is_some() || self.ends.len() > 0 || replies.any(|(_, first)| first.is_of_tree());
         self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_ETCD })
     }
 

@@ -270,7 +270,7 @@ fn session_records(
         connection: session.connection,
     });
     let remembered = session.retries.iter().map(move |(sequence, first)| {
-        let result = Result::clone(&first.result);
+        let result = first.result();
         Record::Remembered(Remembered { session: id, sequence, command: first.command, result })
     });
     #[cfg(madsim)]

@@ -3,11 +3,9 @@
 //! The records come from a file or a peer, and aren't trusted. Each record is validated as it is
 //! added, and the finished state is checked against all invariants.
 
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
-
-use bytes::Bytes;
 
 use crate::access::{AccessChange, Role, Rules, User};
 use crate::claims::calls::{CLAIM_CALLS_MAX, Call};
@@ -20,7 +18,8 @@ use crate::keyspace::{Keyspace, PackedVersion, name as readable};
 use crate::levels::{LEVEL_CALLS, LEVEL_INSTANCE};
 use crate::limits;
 use crate::sessions;
-use crate::sessions::retry::{FirstReply, Retries};
+use crate::sessions::first_reply::FirstReply;
+use crate::sessions::retry::Retries;
 use crate::snapshot::{Claim, FORMAT, Header, Permits, Record, Remembered, Session};
 use crate::state::State;
 use crate::tree::records::Counted;
@@ -174,7 +173,7 @@ impl Restoring {
 
     fn remembered(&mut self, remembered: Remembered) -> Result<(), String> {
         let Remembered { session: id, sequence, command, result } = remembered;
-        let first = FirstReply { command, result: Arc::new(result) };
+        let first = FirstReply::new(command, &result);
         let bytes_max = limits::at(self.state.level).retry_bytes_max;
         let restored = self.state.sessions.retries(id, |retries| retries.restore(sequence, first, bytes_max));
         restored.ok_or_else(|| unknown(id))?
