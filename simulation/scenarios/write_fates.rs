@@ -147,7 +147,7 @@ pub(super) async fn discarded_batch(world: World) -> Result<(), String> {
     world.apply_time(sender, LATE);
     let write = commit_without_leader(&world, Roles { leader, sender, other }, sender).await?;
     world.apply_time(sender, Duration::ZERO);
-    stays_unknown(&world, write).await
+    succeeds_once(&world, write).await
 }
 
 /// A full state refuses another write of the same batch. The answer is lost, and the leader hands
