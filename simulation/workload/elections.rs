@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use ringfence_client::{LeaderLatch, LeaderView};
+use ringfence_client::{LeaderLatch, LeaderView, Term};
 use tokio::time::Instant;
 
 use super::{
@@ -75,7 +75,8 @@ async fn lead(worker: &mut Worker, latch: &LeaderLatch, election: &str, token: u
             return false;
         }
         match worker.below(8) {
-            0 | 1 => proclaim(worker, latch, election, token).await,
+            0 => proclaim(worker, latch, election, token).await,
+            1 if let Some(term) = latch.term() => proclaim_once(worker, &term, election).await,
             2 => fenced_put(worker, election, token).await,
             3 => write_register(worker, election, token).await,
             4 if let Some(term) = latch.term() => put_as_holder(worker, election, &term).await,
@@ -92,6 +93,13 @@ fn believe(worker: &Worker, latch: &LeaderLatch, election: &str, token: u64) -> 
         None => latch.has_leadership(),
     };
     worker.recorder().belief(worker.me(), election, Mode::Exclusive, token, leads)
+}
+
+/// The client repeats this call, so an error may follow an attempt that has taken effect.
+async fn proclaim_once(worker: &Worker, term: &Term, election: &str) {
+    let value = worker.value();
+    let action = Action::Proclaim { lock: election.to_owned(), token: term.token(), value: value.clone() };
+    worker.call(action, term.proclaim(value), |()| Answer::Done, |_| Ended::Unknown).await.ok();
 }
 
 async fn proclaim(worker: &Worker, latch: &LeaderLatch, election: &str, token: u64) {

@@ -2,7 +2,8 @@
 //! session, and a worker that compacts the keys' history.
 
 use ringfence_client::{
-    Client, Compare, Error, GetOptions, KeyValue, Kv, Op, PutOptions, PutResult, RangeResult, Session, Txn,
+    Client, Compare, DeleteOptions, Error, GetOptions, KeyValue, Kv, Op, PutOptions, PutResult, RangeResult, Session,
+    Txn,
 };
 
 use super::{
@@ -141,12 +142,14 @@ async fn put_all(worker: &mut Worker, kv: &Kv) {
     worker.call(Action::PutAll { pairs }, kv.txn(txn), answer, ended::write).await.ok();
 }
 
-async fn delete(worker: &Worker, kv: &Kv, key: &str) -> bool {
+async fn delete(worker: &mut Worker, kv: &Kv, key: &str) -> bool {
+    // The range holds only that key.
+    let keys = if worker.chance(0.3) { DeleteOptions::range(key, format!("{key}\0")) } else { DeleteOptions::key(key) };
     let answer = |done: &ringfence_client::DeleteResult| match done.deleted {
         0 => Answer::Unchanged { revision: done.revision },
         _ => Answer::Wrote { revision: done.revision },
     };
-    worker.call(Action::Delete { key: key.to_owned() }, kv.delete(key), answer, ended::write).await.is_ok()
+    worker.call(Action::Delete { key: key.to_owned() }, kv.delete_with(keys), answer, ended::write).await.is_ok()
 }
 
 /// Converts the result of a transaction with a comparison.

@@ -203,7 +203,11 @@ pub(super) async fn breaker(mut worker: Worker) {
         let attempts = Attempts::new(owner.token);
         let action = Action::ForceRelease { lock: lock.clone(), token: owner.token };
         let failed = |error: &_| ended::pursued(error, attempts.all_answered());
-        worker.call(action, locks.force_release(&lock, owner.token), |_| Answer::Done, failed).await.ok();
+        let reason = if worker.chance(0.5) { "it hangs" } else { "" };
+        worker
+            .call(action, locks.force_release_with_reason(&lock, owner.token, reason), |_| Answer::Done, failed)
+            .await
+            .ok();
     }
 }
 

@@ -15,8 +15,8 @@ use ringfence_etcd_proto::{
 };
 use ringfence_probes::callers::Caller;
 use ringfence_proto::v1::{
-    self, cluster_client::ClusterClient, election_client::ElectionClient, lock_client::LockClient,
-    lock_history_client::LockHistoryClient, session_client::SessionClient,
+    self, cluster_client::ClusterClient, election_client::ElectionClient, kv_client::KvClient as OwnKv,
+    lock_client::LockClient, lock_history_client::LockHistoryClient, session_client::SessionClient,
 };
 use tonic::{
     Request, Response, Status,
@@ -84,8 +84,10 @@ macro_rules! questions {
 questions! {
     ClusterClient.status(v1::ClusterStatusRequest) -> v1::ClusterStatusResponse;
     ElectionClient.campaign(v1::ElectionCampaignRequest) -> v1::ElectionCampaignResponse;
+    ElectionClient.leader(v1::ElectionLeaderRequest) -> v1::ElectionLeaderResponse;
     ElectionClient.proclaim(v1::ElectionProclaimRequest) -> v1::ElectionProclaimResponse;
     ElectionClient.resign(v1::ElectionResignRequest) -> v1::ElectionResignResponse;
+    OwnKv.history(v1::HistoryRequest) -> v1::HistoryResponse;
     LockClient.acquire(v1::LockAcquireRequest) -> v1::LockAcquireResponse;
     LockClient.acquire_all(v1::LockAcquireAllRequest) -> v1::LockAcquireAllResponse;
     LockClient.describe(v1::LockDescribeRequest) -> v1::LockDescribeResponse;

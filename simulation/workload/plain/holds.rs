@@ -8,7 +8,9 @@ use std::{
 
 use futures::future::select;
 use ringfence_probes::hooks;
-use ringfence_proto::v1::{ClaimsReport, HoldState, LockHoldRequest, SessionCloseRequest, SessionRenewRequest};
+use ringfence_proto::v1::{
+    ClaimsReport, HoldState, LockHoldRequest, LockMode, SessionCloseRequest, SessionRenewRequest,
+};
 use ringfence_service::writes::random_session_id;
 use tokio::time::sleep;
 
@@ -18,7 +20,10 @@ use crate::{
         Action, Answer, Ended, Mode, Time,
         holds::{News, Standing},
     },
-    workload::{locks, worker::Worker},
+    workload::{
+        locks::{Wanted, wanted},
+        worker::Worker,
+    },
 };
 
 /// Maximum number of calls for one hold.
@@ -33,19 +38,19 @@ struct Lease {
 
 pub(in crate::workload) async fn holder(mut worker: Worker) {
     while !worker.stopped() {
-        let name = locks::name(worker.below(worker.common.weights.locks.len()));
+        let Wanted { lock: name, mode } = wanted(&mut worker);
         let ttl_ms = worker.time(600.0, 3_000.0).as_millis() as u64;
         if worker.chance(0.2) {
             crate::workload::commands::connection_holds::hold(&mut worker, name, ttl_ms).await;
             worker.pause().await;
             continue;
         }
-        let request = LockHoldRequest { name, holder_id: random_session_id().0, ttl_ms, ..Default::default() };
+        let request = draw_request(&mut worker, name, mode, ttl_ms);
         let (recorder, me, lease) = (worker.recorder().clone(), worker.me(), Lease::default());
         let believe = async {
             loop {
                 let is_valid = || hooks::local_ns() < lease.until_ns.load(Ordering::Relaxed);
-                recorder.belief(me, &request.name, Mode::Exclusive, lease.token.load(Ordering::Relaxed), is_valid);
+                recorder.belief(me, &request.name, mode, lease.token.load(Ordering::Relaxed), is_valid);
                 sleep(Duration::from_millis(100)).await;
             }
         };
@@ -56,6 +61,25 @@ pub(in crate::workload) async fn holder(mut worker: Worker) {
             open.end(Ended::Ok(Answer::Done));
         }
         worker.rest(200.0, 2_000.0).await;
+    }
+}
+
+fn draw_request(worker: &mut Worker, name: String, mode: Mode, ttl_ms: u64) -> LockHoldRequest {
+    let (mode, permits) = match mode {
+        Mode::Exclusive => (LockMode::Exclusive, 0),
+        Mode::Shared => (LockMode::Shared, 0),
+        Mode::Permits(permits) => (LockMode::Semaphore, permits),
+    };
+    LockHoldRequest {
+        name,
+        holder_id: random_session_id().0,
+        ttl_ms,
+        mode: mode.into(),
+        permits,
+        owner: worker.maybe(0.3, |worker| format!("client {}", worker.me())).unwrap_or_default(),
+        value: worker.maybe(0.3, |worker| worker.value().into()).unwrap_or_default(),
+        wait_ms: worker.maybe(0.3, |worker| worker.time(20.0, 1_000.0).as_millis() as u64).unwrap_or_default(),
+        ..Default::default()
     }
 }
 
@@ -130,7 +154,12 @@ fn send_late(worker: &mut Worker, request: LockHoldRequest) {
 }
 
 fn acquire(request: &LockHoldRequest) -> Action {
-    Action::acquire(&request.name, Mode::Exclusive, request.holder_id)
+    let mode = match request.mode() {
+        LockMode::Exclusive => Mode::Exclusive,
+        LockMode::Shared => Mode::Shared,
+        LockMode::Semaphore => Mode::Permits(request.permits),
+    };
+    Action::acquire(&request.name, mode, request.holder_id)
 }
 
 pub(super) fn standing(state: HoldState) -> Standing {

@@ -1,19 +1,19 @@
 //! Lists and describes locks, sessions and members page by page, as dashboards and monitors do.
 
 use ringfence_proto::v1::{
-    ClusterStatusRequest, Consistency, LockHistoryRequest, LockListRequest, LockSummary, LockValidateRequest,
-    ResponseHeader, SessionDescribeRequest, SessionListRequest,
+    ClusterStatusRequest, Consistency, ElectionLeaderRequest, HistoryRequest, LockHistoryRequest, LockListRequest,
+    LockSummary, LockValidateRequest, ResponseHeader, SessionDescribeRequest, SessionListRequest,
 };
 use tonic::Status;
 
 use super::calls::GrpcCaller;
 use crate::{
     history::{
-        Account, Action, Answer, Ended, Look, Read,
+        Account, Action, Answer, Ended, Look, Observed, Read, Seen,
         looks::{self, MORE, PastHold},
         text,
     },
-    workload::worker::Worker,
+    workload::{elections, worker::Worker},
 };
 
 /// A worker that inspects locks, sessions and members.
@@ -31,6 +31,11 @@ pub(in crate::workload) async fn inspector(mut worker: Worker) {
             Some(list) => browse(&mut worker, list).await,
             None if worker.chance(0.5) => past_holds(&mut worker).await,
             None => members(&mut worker).await,
+        }
+        match worker.below(8) {
+            0 => newest_version(&mut worker).await,
+            1 => leader(&mut worker).await,
+            _ => {}
         }
         worker.pause().await;
     }
@@ -60,6 +65,36 @@ async fn members(worker: &mut Worker) {
         let account = Account { at, server, index, hash: status.state_hash, revision: status.revision };
         worker.recorder().add(|history| history.accounts.push(account));
     }
+}
+
+/// Reads a key through its history.
+async fn newest_version(worker: &mut Worker) {
+    let (key, read) = (worker.key(), draw_read(worker));
+    let (consistency, min_revision) = freshness(read);
+    let open = worker.begin(Action::Get { key: key.clone(), read });
+    let question = HistoryRequest { key: key.into(), limit: 1, consistency, min_revision };
+    open.end(match worker.new_grpc_caller().ask(question).await {
+        Ok(history) => {
+            let live = history.versions.into_iter().filter(|version| !version.deleted).filter_map(|version| version.kv);
+            let found = live.map(|kv| Seen::new(&kv.key, &kv.value, kv.mod_revision)).collect();
+            Ended::Ok(Answer::Read { found, revision: history.header.map_or(0, |header| header.revision) })
+        }
+        Err(status) => Ended::Refused(status.message().to_owned()),
+    });
+}
+
+/// Asks for an election's leader, as a polling observer does.
+async fn leader(worker: &mut Worker) {
+    let (consistency, min_revision) = freshness(draw_read(worker));
+    let election = elections::name(0);
+    let question = ElectionLeaderRequest { name: election.clone().into(), consistency, min_revision };
+    let Ok(view) = worker.new_grpc_caller().ask(question).await else { return };
+    let (leader, value) = view.leader.map(|leader| (Some(leader.token), text(&leader.value))).unwrap_or_default();
+    let revision = view.header.map_or(0, |header| header.revision);
+    let (client, at) = (worker.me(), worker.recorder().now());
+    let observed =
+        Observed { client, observer: worker.below(usize::MAX) as u64, at, election, leader, value, revision };
+    worker.recorder().add(|history| history.observed.push(observed));
 }
 
 /// Reads two pages of one lock's history, or of the lost holds of all locks.
@@ -94,9 +129,21 @@ pub(super) struct Page {
     last: Option<(Look, Look)>,
 }
 
+pub(super) fn draw_read(worker: &mut Worker) -> Read {
+    if worker.below(4) == 0 { Read::Stale { min_revision: worker.seen() } } else { Read::Linearizable }
+}
+
+/// Returns a request's `consistency` and `min_revision`.
+pub(super) fn freshness(read: Read) -> (i32, u64) {
+    match read {
+        Read::Linearizable => (Consistency::Linearizable.into(), 0),
+        Read::Stale { min_revision } => (Consistency::Stale.into(), min_revision),
+    }
+}
+
 /// Makes a query, and records its answer.
 pub(super) async fn shown(worker: &mut Worker, look: Look) -> Option<Page> {
-    let read = if worker.below(4) == 0 { Read::Stale { min_revision: worker.seen() } } else { Read::Linearizable };
+    let read = draw_read(worker);
     let open = worker.begin(Action::Look { look: look.clone(), read });
     let page = ask(worker.new_grpc_caller(), look, read).await;
     open.end(match &page {
@@ -112,10 +159,7 @@ pub(super) async fn shown(worker: &mut Worker, look: Look) -> Option<Page> {
 }
 
 async fn ask(caller: GrpcCaller, look: Look, read: Read) -> Result<Page, Status> {
-    let (consistency, min_revision) = match read {
-        Read::Linearizable => (Consistency::Linearizable.into(), 0),
-        Read::Stale { min_revision } => (Consistency::Stale.into(), min_revision),
-    };
+    let (consistency, min_revision) = freshness(read);
     Ok(match look {
         Look::Locks { prefix, after, limit } => {
             let (start, after) = (prefix.clone().into(), after.into());

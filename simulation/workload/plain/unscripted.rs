@@ -9,7 +9,10 @@ use ringfence_proto::v1::{
     LockTryAcquireRequest, SessionCloseRequest,
 };
 
-use super::{holds, looks::shown};
+use super::{
+    holds,
+    looks::{draw_read, freshness, shown},
+};
 use crate::{
     history::{Action, Answer, Ended, Look, Mode},
     workload::{elections, locks, worker::Worker},
@@ -68,7 +71,8 @@ async fn any_queue(worker: &mut Worker) -> Vec<Claim> {
         true => elections::name(worker.below(worker.common.weights.elections as usize)),
         false => locks::name(worker.below(worker.common.weights.locks.len())),
     };
-    let question = LockDescribeRequest { name: lock.clone().into(), limit: 3, ..Default::default() };
+    let (consistency, min_revision) = freshness(draw_read(worker));
+    let question = LockDescribeRequest { name: lock.clone().into(), limit: 3, consistency, min_revision };
     let queue = worker.new_grpc_caller().ask(question).await.unwrap_or_default();
     let claims = queue.owners.iter().chain(&queue.waiters);
     claims.map(|claim| Claim { lock: lock.clone(), session: claim.session_id, token: claim.token }).collect()
