@@ -47,6 +47,10 @@ METHOD = [
     "until 3 s after the election. It goes on while they still pause.",
     "The tuned timeouts suit one machine. Slower networks and disks need longer ones.",
 ]
+TAKEOVERS = (
+    "If a lock's holder dies together with the leader, a waiter gets the lock this long after the "
+    "holder's TTL has ended (`scripts/failover --holder --peers etcd`)."
+)
 
 
 def table(failovers: Failovers) -> tuple[list[str], list[list[str]]]:
@@ -80,3 +84,11 @@ def cells(callers: str, row: Failovers, faults: list[str]) -> list[str]:
         counts = [one["failed_calls"] for one in times if "failed_calls" in one]
         failed.append(f"{sum(counts):.0f}" if counts else ABSENT)
     return [*pauses, ABSENT if callers == REPEATING else " / ".join(failed)]
+
+
+def takeovers(failovers: Failovers) -> list[list[str]]:
+    rows = []
+    for name, times in failovers.items():
+        if delays := [one["takeover_ms"] for one in times if "takeover_ms" in one]:
+            rows.append([TITLES[name.partition(",")[0]], f"{span(delays)}, n = {len(delays)}"])
+    return rows

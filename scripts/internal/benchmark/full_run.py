@@ -161,6 +161,8 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
         for fault, flags in (("", []), ("-cut", ["--partition"]), ("-frozen", ["--freeze"]))
         for tuning, tight in (("", []), ("-tight", ["--tight"]))
     },
+    "failover-holder-ringfence": partial(failover, "ringfence", ["--holder"]),
+    "failover-holder-etcd": partial(failover, "etcd", ["--holder"]),
     "java-client": with_java_client,
     "own-clients": with_own_clients,
     **{f"setting-{name}": partial(in_setting, name) for name in ("machine", "regions")},

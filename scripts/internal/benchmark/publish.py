@@ -87,6 +87,8 @@ def parts(everything: dict) -> Iterator[str]:
         yield failover_report.INTRODUCTION
         yield table(*failover_report.table(everything["failover"]), labels=3)
         yield "\n".join(f"- {one}" for one in failover_report.METHOD)
+    if rows := failover_report.takeovers(everything["failover"]):
+        yield from (failover_report.TAKEOVERS, table(["System", "Delay, ms"], rows))
     if rows := list(storm.rows(everything["storm"])):
         yield from (storm.INTRODUCTION, table(storm.HEAD, rows))
     head, rows = comparison.growth(everything["curves"])

@@ -124,6 +124,11 @@ class Fairness(unittest.TestCase):
         wanted = [["Killed", "Cut off"], ["1, n = 1", spread.ABSENT], ["2, n = 1", "3, n = 1"]]
         self.assertEqual([row[3:-1] for row in [head, *rows]], wanted)
 
+    def test_a_takeover_is_no_pause_of_writes(self) -> None:
+        both = {"etcd, default": [{"write_ms": 1.0}], "etcd, holder": [{"takeover_ms": 2.0}]}
+        self.assertEqual([row[3] for row in failover_report.table(both)[1]], ["1, n = 1"])
+        self.assertEqual(failover_report.takeovers(both), [["etcd", "2, n = 1"]])
+
     def test_each_kind_of_caller_has_its_own_pause_and_failed_calls(self) -> None:
         same = [{"write_ms": 1.0, "plain_ms": 2, "failed_calls": 3}] * 2
         own = [{"write_ms": 4.0, "failed_calls": 5}]
