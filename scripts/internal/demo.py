@@ -178,7 +178,7 @@ class Demo:
         busy = [port for port in USUAL_PORTS if not is_free(port)]
         if busy:
             tell(f"Port {busy[0]} is in use, perhaps by your own cluster; this one takes free ports and leaves that alone.")
-        self.cluster.control("up", *(["--free-ports"] if busy else []), shown=True)
+        self.cluster.control("up", *(["--free-ports"] if busy else []), *sys.argv[2:], shown=True)
         nodes = self.cluster.nodes()
         addresses = [node["client_address"] for node in nodes]
         self.environment["RINGFENCE_ENDPOINTS"] = ",".join(f"http://{address}" for address in addresses)
