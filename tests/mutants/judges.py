@@ -17,6 +17,7 @@ from subjects import Subject
 # A busy machine must not make a mutant look caught.
 SLOWER_MAX = 5
 GRACE_SECONDS = 15
+BUSIER_MIN = 1.5
 
 
 @dataclass(frozen=True)
@@ -29,7 +30,10 @@ class Judge:
         try:
             ran = run(self.command, mutant, self.usual_seconds * SLOWER_MAX + GRACE_SECONDS)
         except subprocess.TimeoutExpired:
-            return f"{self.name} hangs"
+            # The machine may have become busier since the test was timed.
+            now = tried(self.name, self.command)
+            is_slower = now.usual_seconds > self.usual_seconds * BUSIER_MIN
+            return now.objection(mutant) if is_slower else f"{self.name} hangs"
         return self.name if ran.returncode else None
 
 
