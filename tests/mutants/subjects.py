@@ -28,8 +28,10 @@ FATES = Subject(
     },
     unit_tests={
         "ringfence-raft": [
+            "network::forward::",
             "peer_port::copies::",
             "storage::state_machine::tickets::",
+            "tests::cluster::a_leader_refuses_an_entry",
         ],
         "ringfence-service": ["proposer::tests::", "proposer::patience_tests::"],
     },
@@ -66,6 +68,7 @@ STARTS_AND_REPAIRS = Subject(
             "storage::disk::",
             "storage::repair::",
             "tests::startup::",
+            "tests::damage::only_",
             "tests::damage::a_",
             "tests::damage::every_",
         ]

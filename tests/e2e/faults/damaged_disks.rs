@@ -92,6 +92,9 @@ async fn a_member_that_starts_on_damage_keeps_the_files_and_returns_once_a_day()
     cluster.revive(id).await;
     expect_all_keys(&cluster, id).await;
     until_alarms(&cluster, id, &["repaired"]).await;
+    let is_counted = |member: &Value| member["damage_findings"] == 1 && member["damage_repairs"] == 1;
+    let shows_it = |status: &Value| status["members"].as_array().unwrap().iter().any(is_counted);
+    Cli::of(&cluster).until_prints(&["cluster", "status"], shows_it).await;
     let folders: Vec<PathBuf> = fs::read_dir(&evidence).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(folders.len() == 1 && data_files(&folders[0]) == damaged, "{folders:?}");
     assert!(fs::read_to_string(folders[0].join("finding.txt")).unwrap().contains("log/db"));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_consensus::{
-    Admin, AdminDone, AdminError, Consensus as _, ForwardError, Member, Membership as _, ProposeError,
+    Admin, AdminDone, AdminError, Consensus as _, ForwardError, Member, Membership as _, Places, ProposeError,
 };
 
 use super::harness::*;
@@ -39,6 +39,17 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
         assert_eq!(value(running, "a19"), Some(Bytes::from("19")));
         assert_eq!(value(running, "last"), Some(Bytes::from("again")));
     }
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_refuses_an_entry_that_is_meant_for_another_term() {
+    let plan = Plan::in_memory(1);
+    let nodes = plan.start_cluster().await;
+    propose(&nodes, vec![put("a", "1")]).await;
+    let places = Places { term: Some(nodes[0].node.leadership().term - 1), ..Places::default() };
+    let refused = nodes[0].node.propose_placed(ringfence_core::Entry::default(), places).await;
+    assert!(matches!(refused, Err(ProposeError::NotLeader { .. })), "{refused:?}");
     stop_all(nodes).await;
 }
 

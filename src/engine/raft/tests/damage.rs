@@ -270,6 +270,36 @@ fn a_link_to_an_unmounted_volume_is_named_and_is_no_damage() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_directory_tells_a_damaged_member_file_from_an_unreadable_one() {
+    let (mut image, other) = members(64 << 20, 1000).await;
+    image.harm("log/db", Harm::Empty, &other);
+    let directory = scratch();
+    image.write(directory.path());
+    let refusal = || open_disk(1, DataPlace::Directory(directory.path().into())).map(drop).unwrap_err();
+    let file = directory.path().join(".member");
+    fs::write(&file, "no member").unwrap();
+    let damaged = refusal();
+    assert!(matches!(&damaged, StartError::Damaged { place, .. } if Path::new(place) != file), "{damaged}");
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    let unreadable = refusal();
+    assert!(matches!(&unreadable, StartError::Io { path, .. } if *path == file), "{unreadable}");
+}
+
+#[test]
+fn only_a_directory_without_a_log_is_searched_for_misplaced_data() {
+    let [used, new] = [scratch(), scratch()];
+    let start = |directory: &Path| open_disk(1, DataPlace::Directory(directory.into())).map(drop);
+    start(used.path()).unwrap();
+    for directory in [&used, &new] {
+        fs::create_dir(directory.path().join("copy")).unwrap();
+        fs::write(directory.path().join("copy/log.synced"), "").unwrap();
+    }
+    start(used.path()).unwrap();
+    assert!(matches!(start(new.path()), Err(StartError::Misplaced { .. })));
+}
+
 fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(plan.disks.directory(id).join("snapshots")).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|file| file.to_string_lossy().ends_with(suffix)).collect()

@@ -104,3 +104,15 @@ async fn a_write_at_a_silent_leader_waits_five_seconds_beside_its_successor() {
     let write = timeout(MS * 60_000, timed(Patience::default(), cluster.propose(put("a"))));
     assert_eq!(tokio::join!(write, election).0, Ok(Err(54)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_stays_cut_off_gives_its_forwarded_batch_up() {
+    let cluster = fake_cluster(OTHER, PLENTY);
+    cluster.fake.mute.lock().extend(OTHER.leader);
+    let cut = async {
+        sleep(MS * 100).await;
+        outage(&cluster, 20_000, ME).await;
+    };
+    let write = timed(Patience::Exactly(MS * 9000), cluster.propose(put("a")));
+    assert_eq!(tokio::join!(write, cut).0, Err(11));
+}
