@@ -13,7 +13,7 @@ use std::{
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use ringfence_consensus::AlarmKind;
-use ringfence_replica::{Replica, blocking};
+use ringfence_replica::{Replica, blocking, wall_ms};
 use tokio::time::Instant;
 
 use super::reclaim::{Reclaimer, wait_for};
@@ -29,7 +29,6 @@ use crate::{
         repair::{
             home::{Home, folder_name},
             rules,
-            waiting::wall_ms,
         },
     },
 };

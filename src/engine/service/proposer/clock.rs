@@ -17,9 +17,10 @@
 //! A leader that doubts its majority stops the clock too, and [resumes](Clock::resume) it if it
 //! still leads that term. So the time in which a stuttering leader serves adds up.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+pub use ringfence_replica::wall_ms;
 use tokio::time::Instant;
 
 /// How often the clock is read.
@@ -113,11 +114,6 @@ impl Clock {
         reading.last_read = reading.last_read.max(now);
         u64::try_from(reading.at.as_millis()).unwrap_or(u64::MAX)
     }
-}
-
-/// The wall clock in milliseconds since 1970, for display. No decision depends on it.
-pub fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

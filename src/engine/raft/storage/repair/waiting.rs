@@ -11,6 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use ringfence_proto::storage::{self as pb, repair::Step};
+use ringfence_replica::wall_ms;
 use tokio::time::Instant;
 
 use super::{
@@ -173,9 +174,4 @@ fn finish_moving(home: &dyn Home, member_file: &MemberFile, repair: pb::Repair) 
 pub fn refused(flaw: &Flaw, refusal: &Refusal) -> StartError {
     let what = format!("{}. This member doesn't repair itself, because {refusal}", flaw.what);
     StartError::Damaged { place: flaw.file.display().to_string(), what }
-}
-
-/// The time in milliseconds since 1970.
-pub fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
