@@ -274,6 +274,12 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::severed_at_old_leader(world)),
     },
     Scenario {
+        name: "overwritten-entry",
+        about: "a leader's own write is lost with its term, and it sends the write to its successor",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::overwritten_entry(world)),
+    },
+    Scenario {
         name: "discarded-entry",
         about: "a leader drops its own write's entry for a snapshot that holds it, and doesn't propose it again",
         plan: || Plan { snapshot_entries: 20, keep_entries: 0, ..default_timeouts(3) },

@@ -133,6 +133,16 @@ pub(super) async fn severed_at_old_leader(world: World) -> Result<(), String> {
     stays_unknown(&world, write).await
 }
 
+/// The leader itself takes the write, and its successor overwrites the entry.
+pub(super) async fn overwritten_entry(world: World) -> Result<(), String> {
+    let Roles { leader, sender, other } = roles(&world).await?;
+    world.links(&[Machine::Server(leader)], &[sender, other].map(Machine::Server), false);
+    let write = forward(&world, leader).await;
+    until_true("another leader", || world.leader().is_some_and(|next| next != leader)).await?;
+    world.heal_network();
+    succeeds_once(&world, write).await
+}
+
 /// The leader itself takes the write, and drops the entry for its successor's snapshot.
 pub(super) async fn discarded_entry(world: World) -> Result<(), String> {
     let roles = roles(&world).await?;

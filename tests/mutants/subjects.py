@@ -45,6 +45,7 @@ FATES = Subject(
         "evicted-batch",
         "refused-copy",
         "severed-at-old-leader",
+        "overwritten-entry",
         "discarded-entry",
         "discarded-batch",
         "half-refused-batch",
