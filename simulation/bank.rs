@@ -51,6 +51,7 @@ impl Expected {
             Bug::UncheckedBatchCopied => Some("severed-at-old-leader"),
             Bug::DiscardedEntryLost => Some("discarded-entry"),
             Bug::UnknownTakenAsUnsent => Some("discarded-batch"),
+            Bug::PlainWriteImpatient => Some("slow-disks"),
             Bug::RepairWithoutBarrier => Some("damaged-majority"),
             Bug::FilesMoveBeforeNote => Some("damaged-founder"),
             Bug::RepairedFounderFounds => Some("damaged-founder"),
@@ -122,6 +123,7 @@ pub const EXPECTED: &[Expected] = expected! {
     UncheckedBatchCopied, Calm, true, ["scenario"];
     DiscardedEntryLost, Calm, true, ["scenario"];
     UnknownTakenAsUnsent, Calm, true, ["scenario"];
+    PlainWriteImpatient, Calm, true, ["scenario"];
     CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
     GapsNotMarked, Fates, true, ["one_effect", "linearizable_keys"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];

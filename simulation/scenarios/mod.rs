@@ -220,6 +220,12 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(second_silence::script(world)),
     },
     Scenario {
+        name: "slow-disks",
+        about: "every sync takes over a second, and no numbered write fails",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(silent_members::slow_disks(world)),
+    },
+    Scenario {
         name: "late-batch",
         about: "a forwarded write arrives after its leader has lost the lead and won it again, and takes effect once",
         plan: || default_timeouts(3),

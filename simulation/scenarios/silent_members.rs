@@ -12,7 +12,7 @@ use super::steps::{ABOVE, DEADLINE, agreed, said, transfer, until_true};
 use crate::{
     availability::serves,
     schedule::Kept,
-    world::{Machine, World, client, until},
+    world::{Machine, World, client, endpoint, until},
 };
 
 const CLIENTS: u32 = 1;
@@ -133,4 +133,25 @@ async fn next_version(watcher: &mut Watcher) -> Result<u64, String> {
 async fn timed<T>(call: impl Future<Output = Result<T, String>>) -> Result<(Duration, T), String> {
     let began = Instant::now();
     call.await.map(|answer| (began.elapsed(), answer))
+}
+
+/// Every sync takes a second, so a write waits several. New clients each open a session and write.
+pub(super) async fn slow_disks(world: World) -> Result<(), String> {
+    let servers = world.servers();
+    world.on_client(ABOVE, agreed(servers.clone(), 0)).await?;
+    servers.iter().for_each(|id| _ = world.sync_time(*id, Duration::from_millis(1200)));
+    let endpoints: Vec<_> = servers.iter().copied().map(endpoint).collect();
+    let writer = async |endpoints: Vec<String>, number: u64| {
+        sleep(Duration::from_millis(300 * number)).await;
+        for _ in 0..4 {
+            let client = Client::builder(endpoints.clone()).build().map_err(said)?;
+            client.kv().put("key", "value").await.map_err(said)?;
+        }
+        Ok::<_, String>(())
+    };
+    let written = world
+        .on_client(ABOVE, async move { try_join_all((0..4).map(|number| writer(endpoints.clone(), number))).await })
+        .await;
+    servers.iter().for_each(|id| _ = world.sync_time(*id, Duration::ZERO));
+    written.map(drop)
 }

@@ -108,6 +108,8 @@ bank! {
     DiscardedEntryLost = "discarded-entry-lost",
     /// A follower takes the leader's "unknown" for a batch that has never arrived.
     UnknownTakenAsUnsent = "unknown-taken-as-unsent",
+    /// A client repeats a plain write after two seconds, although its member is only slow.
+    PlainWriteImpatient = "plain-write-impatient",
     /// A leader marks an entry's placements as complete, although a full state has left them out.
     GapsNotMarked = "gaps-not-marked",
     /// A stale read ignores the smallest revision that the client asked for.

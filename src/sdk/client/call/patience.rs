@@ -2,7 +2,7 @@
 //!
 //! An attempt ends after its plan's time, unless the member shows that it is only slow:
 //!
-//! - A member that shows a majority gets more time for a first attempt.
+//! - A member that shows a majority gets more time for a first attempt, and for a plain write.
 //! - An attempt goes on while a handshake or a large answer progresses.
 //! - Buffers hide an upload's progress, so it goes on while the member keeps showing a majority.
 

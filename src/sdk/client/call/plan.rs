@@ -11,6 +11,9 @@ use super::{router::Toward, verdict::Subject};
 /// but a slow member eventually gets enough time.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
+/// A plain write's longest attempt at a member that shows a majority. Syncs of a second make a write
+/// take up to four, and a copy would only queue behind it.
+const PLAIN_WRITE_MAX: Duration = Duration::from_secs(8);
 /// The minimum time that a call gets for an answer. With less time, the call could report an outage
 /// although the cluster is healthy.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
@@ -46,6 +49,8 @@ pub(crate) struct Plan {
     pub(crate) subject: Subject,
     /// The call carries a password. It needs no token, and its refusal says nothing about one.
     pub(crate) has_password: bool,
+    /// The call serves a plain write. No lease waits for it, so it can wait for slow disks.
+    pub(crate) is_plain_write: bool,
 }
 
 impl Plan {
@@ -59,6 +64,7 @@ impl Plan {
             last_round: deadline,
             subject: Subject::default(),
             has_password: false,
+            is_plain_write: false,
         }
     }
 
@@ -98,7 +104,12 @@ impl Plan {
 
     /// The timeout of that attempt at a member that shows a majority meanwhile.
     pub(super) fn slow_attempt_timeout(&self, number: u32, now: Instant) -> Duration {
-        self.attempt_timeout(number.max(2), now)
+        let usual = self.attempt_timeout(number.max(2), now);
+        #[cfg(madsim)]
+        ringfence_probes::plant!(PlainWriteImpatient => return usual);
+        // Leave time for one more attempt, in case the answer is lost.
+        let spare = self.deadline.saturating_duration_since(now + ANSWER_TIME_MIN);
+        if self.is_plain_write { usual.max(spare.min(PLAIN_WRITE_MAX)) } else { usual }
     }
 
     /// Returns how long before the deadline the call stops starting attempts. The response to a

@@ -94,7 +94,7 @@ impl PlainNumber {
 
     /// Turns the plan of a write that is sent once into that of one with this number.
     pub(crate) fn plan(&self, plan: Plan) -> Plan {
-        Plan { safety: Safety::Idempotent, toward: self.window.toward(), ..plan }
+        Plan { safety: Safety::Idempotent, toward: self.window.toward(), is_plain_write: true, ..plan }
     }
 
     /// Makes later writes use another session.

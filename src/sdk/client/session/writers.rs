@@ -109,7 +109,7 @@ impl Client {
             self.dispatcher().refresh_soon();
         }
         let options = SessionOptions::new().ttl(TTL).owner(format!("the writes of {}", default_owner()));
-        let plan = Plan { safety: Safety::Idempotent, toward: opened_toward, ..plan }.about(0, 0);
+        let plan = Plan { safety: Safety::Idempotent, toward: opened_toward, is_plain_write: true, ..plan }.about(0, 0);
         let answer = self.call(plan, options.request()).await.map_err(not_opened)?;
         // The session holds nothing, so it needn't end when the program blocks.
         let lease = self.begin_lease(answer.body.session_id, answer.body.ttl_ms, answer.sent, Vec::new());
