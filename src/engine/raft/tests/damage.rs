@@ -300,6 +300,22 @@ fn only_a_directory_without_a_log_is_searched_for_misplaced_data() {
     assert!(matches!(start(new.path()), Err(StartError::Misplaced { .. })));
 }
 
+#[test]
+fn only_an_interrupted_repair_needs_its_member_file() {
+    for (has_log, has_evidence, starts) in [(false, false, true), (true, true, true), (false, true, false)] {
+        let directory = scratch();
+        let start = || open_disk(1, DataPlace::Directory(directory.path().into())).map(drop);
+        if has_log {
+            start().unwrap();
+        }
+        if has_evidence {
+            fs::create_dir_all(directory.path().join(".damaged/earlier")).unwrap();
+        }
+        fs::write(directory.path().join(".member"), "no member").unwrap();
+        assert_eq!(start().is_ok(), starts, "log: {has_log}, evidence: {has_evidence}");
+    }
+}
+
 fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(plan.disks.directory(id).join("snapshots")).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|file| file.to_string_lossy().ends_with(suffix)).collect()

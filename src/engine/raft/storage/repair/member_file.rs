@@ -143,3 +143,7 @@ fn follow(file: &mut pb::MemberFile, identity: &pb::Identity) {
         repair.set_step(Step::Done);
     }
 }
+
+#[cfg(test)]
+#[path = "member_file_tests.rs"]
+mod tests;
