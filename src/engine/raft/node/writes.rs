@@ -7,6 +7,8 @@ use openraft::{errors::ClientWriteError, raft::WriteOption};
 use openraft_rt::AsyncRuntime;
 use ringfence_consensus::{ForwardError, Placement, Places, ProposeError, Proposed};
 use ringfence_core::{Refusal, Reply, Request};
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use tokio::time::Instant;
 
 use super::Node;
@@ -33,7 +35,7 @@ impl Node {
             ringfence_probes::hit(ringfence_probes::marks::ENTRY_WITH_GAPS);
         }
         #[cfg(madsim)]
-        ringfence_probes::plant!(GapsNotMarked => let has_gaps = false);
+        plant!(GapsNotMarked => let has_gaps = false);
         if !has_gaps {
             placements.push(Placement { ticket: issued.ticket, requests: 0..0 });
         }
@@ -43,9 +45,7 @@ impl Node {
             Some(Ok(Ok(done))) => return Ok(Proposed { index: done.log_id.index, term, replies: done.response }),
             Some(Ok(Err(ClientWriteError::ForwardToLeader(next)))) => next.leader_id,
             #[cfg(madsim)]
-            Some(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) if ringfence_probes::plant!(DiscardedEntryLost) => {
-                None
-            }
+            Some(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) if plant!(DiscardedEntryLost) => None,
             // This member has dropped the entry, but another may still commit its own copy.
             Some(Ok(Err(ClientWriteError::LogEntryDiscarded(next)))) if verdict.await == Ok(Fate::Lost) => {
                 #[cfg(madsim)]
@@ -102,7 +102,7 @@ impl Node {
         let first = send().await;
         let may_copy = issued.is_checked();
         #[cfg(madsim)]
-        ringfence_probes::plant!(UncheckedBatchCopied => let may_copy = true);
+        plant!(UncheckedBatchCopied => let may_copy = true);
         if !matches!(first, Err(ForwardError::Unknown(_))) || !may_copy {
             return first;
         }
@@ -115,7 +115,7 @@ impl Node {
             match send().await {
                 Ok(replies) => return Ok(replies),
                 #[cfg(madsim)]
-                no @ Err(ForwardError::NotLeader { .. }) if ringfence_probes::plant!(CopyRefusalCounts) => return no,
+                no @ Err(ForwardError::NotLeader { .. }) if plant!(CopyRefusalCounts) => return no,
                 Err(_) if issued.is_undecided() => pause = (pause * 2).min(RESEND_PAUSE_MAX),
                 Err(_) => break,
             }

@@ -287,17 +287,18 @@ async fn a_damaged_directory_tells_a_damaged_member_file_from_an_unreadable_one(
     assert!(matches!(&unreadable, StartError::Io { path, .. } if *path == file), "{unreadable}");
 }
 
-#[test]
-fn only_a_directory_without_a_log_is_searched_for_misplaced_data() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_unused_directory_is_searched_for_misplaced_data() {
     let [used, new] = [scratch(), scratch()];
     let start = |directory: &Path| open_disk(1, DataPlace::Directory(directory.into())).map(drop);
-    start(used.path()).unwrap();
+    members(64 << 20, 1000).await.0.write(used.path());
     for directory in [&used, &new] {
         fs::create_dir(directory.path().join("copy")).unwrap();
         fs::write(directory.path().join("copy/log.synced"), "").unwrap();
     }
     start(used.path()).unwrap();
     assert!(matches!(start(new.path()), Err(StartError::Misplaced { .. })));
+    assert!(!new.path().join("log").exists(), "a new log would be in the way of the files");
 }
 
 #[test]

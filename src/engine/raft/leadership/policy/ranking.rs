@@ -20,8 +20,8 @@ pub struct Rank {
     pub among: u32,
 }
 
-/// Ranks the voter `own`, which has this priority, among all `voters` but the leader. Returns `None`
-/// if it isn't one of them.
+/// Ranks the voter `own`, which has this priority, among all `voters` but the leader. Returns
+/// `None` if it isn't one of them.
 pub fn rank(own: u64, priority: u32, voters: &BTreeSet<u64>, table: &Table) -> Option<Rank> {
     let rival = |id: &u64| match table.rows.get(id) {
         Some(row) if row.failure.is_some() => None,
