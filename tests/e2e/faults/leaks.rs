@@ -100,13 +100,13 @@ async fn leaks_leave_a_gateway_files_for_its_services() {
 #[tokio::test]
 async fn a_client_that_stalls_in_a_body_loses_its_connection() {
     let cluster = TestCluster::of(TestCluster::steady(1)).await;
-    let stall = async |path: &str, code: &str| {
+    let stall = async |call: &str, code: &str| {
         let mut stream = TcpStream::connect(cluster.node(1).client_address()).await.unwrap();
         let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 9";
-        stream.write_all(format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n{{").as_bytes()).await.unwrap();
+        stream.write_all(format!("{call} HTTP/1.1\r\n{head}\r\n\r\n{{").as_bytes()).await.unwrap();
         let mut answer = String::new();
-        timeout(Duration::from_secs(300), stream.read_to_string(&mut answer)).await.expect(path).unwrap();
+        timeout(Duration::from_secs(300), stream.read_to_string(&mut answer)).await.expect(call).unwrap();
         assert!(answer.starts_with(&format!("HTTP/1.1 {code}")) && answer.contains("nothing was done"), "{answer}");
     };
-    tokio::join!(stall("/v1/sessions", "408"), stall("/v3/kv/put", "504"), stall("/v3/watch", "504"));
+    tokio::join!(stall("PUT /v1/kv/a", "408"), stall("POST /v3/kv/put", "504"), stall("POST /v3/watch", "504"));
 }

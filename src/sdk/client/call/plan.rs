@@ -11,8 +11,8 @@ use super::{router::Toward, verdict::Subject};
 /// but a slow member eventually gets enough time.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
-/// A plain write's longest attempt at a member that shows a majority. Syncs of a second make a write
-/// take up to four, and a copy would only queue behind it.
+/// A plain write's longest attempt at a member that shows a majority. Syncs of a second make a
+/// write take up to four, and a copy would only queue behind it.
 const PLAIN_WRITE_MAX: Duration = Duration::from_secs(8);
 /// The minimum time that a call gets for an answer. With less time, the call could report an outage
 /// although the cluster is healthy.
