@@ -175,3 +175,7 @@ pub fn refused(flaw: &Flaw, refusal: &Refusal) -> StartError {
     let what = format!("{}. This member doesn't repair itself, because {refusal}", flaw.what);
     StartError::Damaged { place: flaw.file.display().to_string(), what }
 }
+
+#[cfg(test)]
+#[path = "waiting_tests.rs"]
+mod tests;
