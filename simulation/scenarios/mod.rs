@@ -221,7 +221,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "slow-disks",
-        about: "every sync takes over a second, and no numbered write fails",
+        about: "every sync takes a second, and no numbered write fails",
         plan: || default_timeouts(3),
         script: |world| Box::pin(silent_members::slow_disks(world)),
     },

@@ -139,7 +139,7 @@ async fn timed<T>(call: impl Future<Output = Result<T, String>>) -> Result<(Dura
 pub(super) async fn slow_disks(world: World) -> Result<(), String> {
     let servers = world.servers();
     world.on_client(ABOVE, agreed(servers.clone(), 0)).await?;
-    servers.iter().for_each(|id| _ = world.sync_time(*id, Duration::from_millis(1200)));
+    servers.iter().for_each(|id| _ = world.sync_time(*id, Duration::from_secs(1)));
     let endpoints: Vec<_> = servers.iter().copied().map(endpoint).collect();
     let writer = async |endpoints: Vec<String>, number: u64| {
         sleep(Duration::from_millis(300 * number)).await;
