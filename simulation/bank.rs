@@ -120,11 +120,11 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotHidesTicket, Calm, true, ["scenario"];
     MissingPlacementsIgnored, Calm, true, ["scenario"];
     EarlierVersionTrusted, Calm, true, ["scenario"];
+    CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
     UncheckedBatchCopied, Calm, true, ["scenario"];
     DiscardedEntryLost, Calm, true, ["scenario"];
     UnknownTakenAsUnsent, Calm, true, ["scenario"];
     PlainWriteImpatient, Calm, true, ["scenario"];
-    CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
     GapsNotMarked, Fates, true, ["one_effect", "linearizable_keys"];
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"];
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"];
