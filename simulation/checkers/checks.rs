@@ -15,15 +15,18 @@ enum Seeds {
     Covered,
     /// They also run the usual workload.
     Usual,
+    /// The profile `default`, and `fates`, which adds to it.
+    DefaultOrFates,
     Of(Profile),
 }
 
 impl Seeds {
     fn include(self, profile: Profile) -> bool {
-        use Profile::{Fleet, Hiccups, Lies, Redis, Sets, ZooKeeper};
+        use Profile::{Default, Fates, Fleet, Hiccups, Lies, Redis, Sets, ZooKeeper};
         match self {
             Self::Covered => profile != Lies,
             Self::Usual => !matches!(profile, Hiccups | Lies | ZooKeeper | Redis | Sets | Fleet(_)),
+            Self::DefaultOrFates => matches!(profile, Default | Fates),
             Self::Of(only) => profile == only,
         }
     }
@@ -94,7 +97,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     ),
     (
         45,
-        Seeds::Of(Profile::Default),
+        Seeds::DefaultOrFates,
         &[
             "majorities: commits",
             "numbered_names: answers",
@@ -112,7 +115,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     ),
     (
         110,
-        Seeds::Of(Profile::Default),
+        Seeds::DefaultOrFates,
         &[
             "holds",
             "raft: changes of voters",
@@ -127,7 +130,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     ),
     (
         400,
-        Seeds::Of(Profile::Default),
+        Seeds::DefaultOrFates,
         &[
             "certainty",
             "stalls",
