@@ -15,6 +15,8 @@ use ringfence_client::{Client, Session, SessionOptions};
 use ringfence_cluster::{Cluster, times};
 use tokio::{runtime::Builder, time::Instant};
 
+/// The canary opens one session for its lock, and its client another to number the plain writes.
+pub const SESSIONS: u64 = 2;
 /// The session's TTL, which is also the deadline of each call.
 const TTL: Duration = Duration::from_secs(5);
 /// The pause between two rounds.

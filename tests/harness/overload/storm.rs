@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{
+    canary,
     kinds::Size,
     load::{Load, leader},
 };
@@ -47,8 +48,7 @@ pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     drop(answers);
     let renewed = Instant::now();
     let mut account = client.clone();
-    // Wait until only the canary's session is left.
-    while account.status().await?.sessions > 1 {
+    while account.status().await?.sessions > canary::SESSIONS {
         if renewed.elapsed() > size.ttl * 3 {
             bail!("sessions still exist after three times their TTL");
         }
