@@ -231,7 +231,8 @@ damaged-volume() {
 
     step "a second repair within a day is refused"
     damage_and_replace ringfence-1
-    eventually prints 'Damaged volumes' kubectl describe pod ringfence-1
+    # The old pod may still show an exit from the first repair.
+    eventually prints 'within a day.*Damaged volumes' kubectl describe pod ringfence-1
     {
         quote damaged-volumes "describe pod"
     } | grep -F "within a day"
