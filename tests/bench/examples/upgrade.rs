@@ -105,6 +105,8 @@ async fn main() -> anyhow::Result<()> {
     anyhow::ensure!(held.is_valid() && validation.owner, "a held lock was lost");
     held.release().await?;
     session.close().await?;
+    // The check waits until no session is left, and the client has one for its plain writes.
+    client.flush().await;
     load.check(&cluster).await;
     println!("every acknowledged write is there, the lock was held all the time, and all members have the same state");
     if level > before {
