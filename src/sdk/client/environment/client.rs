@@ -19,7 +19,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
+    /// [`crate::Error::InvalidArgument`], which names the variable or file that can't be used.
     pub fn from_environment() -> Result<Self> {
         ClientBuilder::from_environment()?.build()
     }
@@ -29,7 +29,7 @@ impl ClientBuilder {
     /// Like [`Client::from_environment`], for a client with further options.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
+    /// [`crate::Error::InvalidArgument`], which names the variable or file that can't be used.
     pub fn from_environment() -> Result<Self> {
         let (settings, login) = Login::default().or_environment(Settings::default())?;
         Ok(login.builder(&settings)?.numbered_writes(numbered_writes()?))
