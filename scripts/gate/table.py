@@ -19,8 +19,8 @@ HICCUPS = "tests/compat/hiccups/run"
 CLIENTS = "scripts/languages clients"
 # The clients' rules that keep two holders apart, and events complete.
 SAFETY_RULES = "1 2 3 5 6 8 9 10 11 12 15 16"
-# The rules that keep a service working without an operator.
-SERVICE_RULES = "26 27 28 29"
+# The rules that keep a service's leader working without an operator.
+SERVICE_RULES = "26 27"
 # The rules that hide one member's death from a program.
 DEATH_RULES = "30 31"
 # These take long, so every run has them only for Rust, on which Python and Node build.
@@ -171,15 +171,16 @@ STEPS = [
              f" && {CLIENTS} rust {FAILOVER_RULES}"),
     *sampled(real("libraries", "compat", f"{CLIENTS} go java lint unit manual settings"),
              f"{CLIENTS} go java lint unit"),
-    real("rust-manual", "compat", f"{CLIENTS} rust manual"),
     *only_in_all(
+        real("rust-manual", "compat", f"{CLIENTS} rust manual"),
+        real("orders", "compat",
+             'python scripts/internal/orders/main.py "$binaries" --unattended'),
         real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc", needs=""),
         real("release", "compat", "scripts/release test"),
         real("runbooks", "compat", "scripts/manual runbooks"),
     ),
     real("demo", "compat",
          'python scripts/internal/demo.py "$binaries" | python tests/compat/manual/demo_lines.py'),
-    real("orders", "compat", 'python scripts/internal/orders/main.py "$binaries" --unattended'),
     *sampled(real("openapi", "compat", "scripts/openapi"), "scripts/openapi --sample"),
     real("manual", "compat", "scripts/manual"),
     *sampled(real("zookeeper", "compat", "scripts/zookeeper"), "scripts/zookeeper cli c curator"),

@@ -44,7 +44,8 @@ class Table(unittest.TestCase):
         unsampled = {name for name in suites if not {name, f"{name}/sample"} & ALWAYS}
         of_tools = {"bench", "broken-disk", "bug-bank", "determinism"}
         # test-tools/sample has a round of torture, and `manual` follows the operators' first guide.
-        self.assertEqual(unsampled - of_tools, {"doctests", "release", "runbooks", "torture"})
+        of_examples = {"doctests", "orders", "runbooks", "rust-manual"}
+        self.assertEqual(unsampled - of_tools - of_examples, {"release", "torture"})
 
     def test_every_run_does_without_history_and_fresh_seeds(self) -> None:
         for step in STEPS:
