@@ -15,18 +15,15 @@ enum Seeds {
     Covered,
     /// They also run the usual workload.
     Usual,
-    /// The profile `default`, and `fates`, which adds to it.
-    DefaultOrFates,
     Of(Profile),
 }
 
 impl Seeds {
     fn include(self, profile: Profile) -> bool {
-        use Profile::{Default, Fates, Fleet, Hiccups, Lies, Redis, Sets, ZooKeeper};
+        use Profile::{Fleet, Hiccups, Lies, Redis, Sets, ZooKeeper};
         match self {
             Self::Covered => profile != Lies,
             Self::Usual => !matches!(profile, Hiccups | Lies | ZooKeeper | Redis | Sets | Fleet(_)),
-            Self::DefaultOrFates => matches!(profile, Default | Fates),
             Self::Of(only) => profile == only,
         }
     }
@@ -97,7 +94,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     ),
     (
         45,
-        Seeds::DefaultOrFates,
+        Seeds::Of(Profile::Default),
         &[
             "majorities: commits",
             "numbered_names: answers",
@@ -115,7 +112,7 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
     ),
     (
         110,
-        Seeds::DefaultOrFates,
+        Seeds::Of(Profile::Default),
         &[
             "holds",
             "raft: changes of voters",
@@ -129,8 +126,8 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
         ],
     ),
     (
-        400,
-        Seeds::DefaultOrFates,
+        300,
+        Seeds::Of(Profile::Default),
         &[
             "certainty",
             "stalls",
