@@ -4,7 +4,7 @@
 |---|---|
 | `chosen`, `full_run` | List a run's parts: those of the options, or all of the published page |
 | `parts` | Runs the parts, and saves their `results` |
-| `same_client`, `java_client`, `distance`, `curves`, `failover`, `storm` | Measure one part each |
+| `same_client`, `java_client`, `distance`, `curves`, `failover`, `storm`, `repeats` | Measure one part each |
 | `last_release` | Compares with the last release |
 | `turns` | Alternates between the sides of a comparison |
 | `measuring` | Runs one workload, and observes the servers |

@@ -37,9 +37,8 @@ METHOD = [
     "**Repeating** callers have the same client, know all members, and repeat a call after 50 ms "
     "without an answer. The pause is the time in which none of eight completed a write.",
     "**Own client** is eight writers with the system's Rust client, which knows all members. Eight "
-    "more clients take locks, and their failed calls count too. Ringfence's writers call the "
-    "leader without a session, so each has [one unknown outcome](clients.md#retries) when it is "
-    "lost, and first [waits for a frozen one](clients.md#numbered-writes).",
+    "more clients take locks, and their failed calls count too. Ringfence's client "
+    "[numbers its writes](clients.md#numbered-writes), so it can repeat them at another member.",
     "**Ringfence's short wait after a kill needs a closed port.** Its followers see that the "
     "leader's machine refuses connections, and vote at once. After a power cut, a hang or a "
     "partition they wait for a timeout, as etcd's do.",

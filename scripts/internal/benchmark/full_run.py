@@ -18,7 +18,18 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from . import curves, distance, java_client, leases, parts, results, same_client, storm, turns
+from . import (
+    curves,
+    distance,
+    java_client,
+    leases,
+    parts,
+    repeats,
+    results,
+    same_client,
+    storm,
+    turns,
+)
 from .parts import Results, Save, Skipped
 from .rounds import Case, medians
 from .systems import SYSTEMS
@@ -59,6 +70,11 @@ def in_setting(name: str, given: Namespace) -> Results:
 def with_etcds_client(given: Namespace) -> Results:
     cases = [Case.of(text, given.clients) for text in SAME_CLIENT]
     return same_client.measure(given, cases, given.seconds or ROUND_S, WARMUP_S)
+
+
+def with_etcds_client_again(name: str, given: Namespace) -> Results:
+    cases = [Case.of(text, given.clients) for text in SAME_CLIENT]
+    return repeats.measure(name, given, cases, (given.seconds or ROUND_S, WARMUP_S))
 
 
 def with_java_client(given: Namespace) -> Results:
@@ -140,7 +156,8 @@ def growth(name: str, given: Namespace) -> Results:
     return {"curves": {name: {**about, "systems": systems}}}
 
 
-# The most important parts come first.
+# The most important parts come first. The repeats stand far apart, to meet the machine at
+# different times.
 USUAL: dict[str, Callable[[Namespace], Results]] = {
     "same-client": with_etcds_client,
     "leases": leases.measure,
@@ -163,6 +180,7 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
     },
     "failover-holder-ringfence": partial(failover, "ringfence", ["--holder"]),
     "failover-holder-etcd": partial(failover, "etcd", ["--holder"]),
+    "repeat-second": partial(with_etcds_client_again, "second"),
     "java-client": with_java_client,
     "own-clients": with_own_clients,
     **{f"setting-{name}": partial(in_setting, name) for name in ("machine", "regions")},
@@ -173,6 +191,7 @@ USUAL: dict[str, Callable[[Namespace], Results]] = {
     "failover-frozen-zookeeper": partial(failover, "zookeeper", ["--freeze"]),
     "failover-frozen-tight-zookeeper": partial(failover, "zookeeper", ["--freeze", "--tight"]),
     "storm-ringfence": partial(at_scale, "ringfence"),
+    "repeat-third": partial(with_etcds_client_again, "third"),
 }
 # Only `--parts` runs the others.
 PARTS: dict[str, Callable[[Namespace], Results]] = {

@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from . import comparison, distance_report, failover_report, java_client_report, leases, plain, results, storm, words
+from . import comparison, distance_report, failover_report, java_client_report, leases, plain, repeats, results, storm, words
 from .charts import Chart
 from .curves import HOLD_SECONDS
 from .pictures import of_curve
@@ -121,6 +121,9 @@ def throughput(everything: dict) -> Iterator[str]:
             "same rounds. It had the same CPUs, so this doesn't show how a larger machine would do."
         )
         yield table(*comparison.side_by_side(run["workloads"], [RATE, CPU]), labels=2)
+    head, rows = repeats.table(everything)
+    if rows:
+        yield from (repeats.INTRODUCTION, table(head, rows))
     if run := everything["leases"]:
         introduction, head, rows = leases.table(run)
         yield from (f"## {leases.TITLE}", introduction, table(head, rows))

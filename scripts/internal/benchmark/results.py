@@ -43,7 +43,7 @@ def commit():
 
 
 # What is measured, of which a later file counts instead of an earlier one.
-PARTS = ["workloads", "rounds", "curves", "same_client", "several_workers", "leases", "java_client", "distance", "last_release", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
+PARTS = ["workloads", "rounds", "curves", "same_client", "several_workers", "repeats", "leases", "java_client", "distance", "last_release", "versions", "failover", "storm", "undisturbed", "overload", "snapshots", "run"]
 
 
 def joined(files):

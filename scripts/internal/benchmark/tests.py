@@ -23,6 +23,7 @@ from . import (
     page,
     parts,
     publish,
+    repeats,
     results,
     spread,
     storm,
@@ -67,6 +68,15 @@ class Fairness(unittest.TestCase):
     def test_a_standstill_shows_in_the_summary(self) -> None:
         found = comparison.ratio({"ringfence": rates(0, 0), "etcd": rates(9, 9)}, "etcd")
         self.assertEqual(found, "0.00\N{MULTIPLICATION SIGN}")
+
+    def test_the_worst_of_the_repeated_runs_counts(self) -> None:
+        def run(*ours: float) -> dict[str, Any]:
+            return {"workloads": {"put": {"ringfence": rates(*ours), "etcd": rates(99, 101)}}}
+
+        later = {"second": run(149, 151), "third": run(299, 301)}
+        _, rows = repeats.table({"same_client": run(199, 201), "repeats": later})
+        multiples = [f"{one}\N{MULTIPLICATION SIGN}" for one in (2.0, 1.5, 3.0, 1.5)]
+        self.assertEqual(rows, [["put", *multiples]])
 
     def test_overlapping_rounds_tie(self) -> None:
         found = shown(spread.RATE, rates(130, 200, 210), rates(90, 100, 140))
@@ -203,6 +213,12 @@ class Benchmark(unittest.TestCase):
         publish.publish(measured)
         self.assertEqual(publish.DOCUMENT.read_text(), (ROOT / publish.DOCUMENT).read_text())
         self.assertIn("<svg", page.html(measured))
+
+    def test_the_readme_has_the_lowest_ratios_to_etcd(self) -> None:
+        _, rows = repeats.table(results.joined([ROOT / publish.FIGURES]))
+        section = (ROOT / "README.md").read_text().partition("| Workload | etcd")[2]
+        lines = section.partition("\n\n")[0].splitlines()[2:]
+        self.assertEqual([line.split(" | ")[1] for line in lines], [row[-1] for row in rows])
 
     def test_sides_alternate_and_go_on_after_a_turn_without_a_result(self) -> None:
         order = []

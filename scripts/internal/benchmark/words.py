@@ -101,6 +101,8 @@ def errors(results: dict) -> list[str]:
     """A line for each case in which operations failed."""
     cases = [*results["workloads"].items(), *results["same_client"].get("workloads", {}).items()]
     cases += [(f"{case}, several workers", of) for case, of in results["several_workers"].get("workloads", {}).items()]
+    for name, run in results["repeats"].items():
+        cases += [(f"{case}, {name} run", of) for case, of in run["workloads"].items()]
     cases += [(f"{name}, {row}", systems) for name, setting in results["distance"].items() for row, systems in setting["rows"].items()]
     if results["leases"]:
         cases.append(("leases", results["leases"]["rows"]["holder"]))
