@@ -7,7 +7,7 @@ use madsim::{Config, runtime::Runtime};
 
 use ringfence_probes::seeded;
 use ringfence_simulation::{
-    history::{History, Recorder},
+    history::{History, MS, Recorder, SAMPLE_INTERVAL},
     trace::{To, Trace},
     world::{Kept, Machine, MessageFaults, Odds, Plan, World, client, member},
 };
@@ -117,6 +117,33 @@ fn the_same_seed_gives_the_same_trace() {
     let (other, again) = world(11, plan(), trouble);
     assert_eq!((one.applied, one.logs, hash), (other.applied, other.logs, again));
     assert_ne!(world(12, plan(), trouble).1, hash);
+}
+
+#[test]
+fn the_history_has_a_leader_that_regains_its_majority_while_it_stops() {
+    let script = |world: World| async move {
+        writers(&world);
+        tokio::time::sleep(3 * SECOND).await;
+        let leader = world.leader().expect("a leader");
+        let others = [leader % 3 + 1, (leader + 1) % 3 + 1].map(Machine::Server);
+        assert!(others.iter().all(|other| world.link(*other, Machine::Server(leader), false)));
+        tokio::time::sleep(SECOND).await;
+        // One server stays unheard, so the leader's announcement of its stop waits for it.
+        world.link(others[0], Machine::Server(leader), true);
+        assert!(world.stop(leader).await);
+    };
+    let mut returns = 0;
+    for seed in 1..=10 {
+        let (history, _) = world(seed, plan(), script);
+        for stamp in history.stamps.iter().filter(|stamp| stamp.clock_ms > 0) {
+            let mut spells = history.leaders.iter().filter(|led| led.server == stamp.server);
+            // The observer's task may run just after the leader's.
+            let is_recorded = spells.any(|led| (led.from - MS..=led.until + SAMPLE_INTERVAL).contains(&stamp.at));
+            assert!(is_recorded, "seed {seed}: {stamp:?} lies outside {:?}", history.leaders);
+        }
+        returns += history.leaders.windows(2).filter(|pair| pair[0].term == pair[1].term).count();
+    }
+    assert!(returns > 0, "no leader regained its majority");
 }
 
 #[test]

@@ -22,9 +22,10 @@ impl World {
             if !is_foreign {
                 self.record_replication(server.node(), &status);
             }
+            let is_asked_to_stop = self.server(id, |server| server.stop.is_none()) == Some(true);
             self.recorder().health(Health {
                 server: id,
-                is_ready: !is_foreign && server.ready().now_or_never().is_some(),
+                is_ready: !is_foreign && !is_asked_to_stop && server.ready().now_or_never().is_some(),
                 alarms: status.alarms.into_iter().map(|alarm| (alarm.kind.name(), alarm.message)).collect(),
                 follows_foreign: server.node().leadership().leader.filter(|leader| *leader != id && self.is_twin(id)),
                 is_on_former_disk: self.is_on_former_disk(id),

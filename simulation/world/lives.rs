@@ -1,8 +1,9 @@
 //! Starts, stops, kills and restarts servers. A **life** is one run of a server, from its start
 //! until it stops.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures::future::{join, select};
 use madsim::task::NodeId;
 use ringfence_consensus::{Consensus as _, Membership as _};
 use ringfence_core::levels::LEVEL_TREE;
@@ -370,17 +371,24 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     if !server.node().awaits_repair() {
         world.record_accepted_disk(id);
     }
+    let mut observers = pin!(async {
+        tokio::select! {
+            biased;
+            () = watch_leadership(&world, id, &server), if !is_foreign => {}
+            () = world.watch_health(id, &server, is_foreign) => {}
+        }
+    });
     tokio::select! {
         biased;
         failure = server.failed() => world.exited(id, Some(failure.message)),
         Ok(done) = stop => {
             world.record_unready(id);
-            server.stop().await;
+            // The server may still lead, or begin to, while it announces its stop.
+            join(server.stop(), select(server.service().stopping(), observers)).await;
             world.exited(id, None);
             let _ = done.send(());
         }
-        () = watch_leadership(&world, id, &server), if !is_foreign => {}
-        () = world.watch_health(id, &server, is_foreign) => {}
+        () = &mut observers => {}
     }
 }
 
