@@ -25,11 +25,16 @@ pub(super) fn waits(samples: &[Replication]) -> impl Iterator<Item = Range<usize
     })
 }
 
+/// Returns the periods in which this server doubted its majority, and then led the same term again.
+pub(super) fn doubts(history: &History, server: Server) -> impl Iterator<Item = (Time, Time)> {
+    let led = history.leaders.iter().filter(move |led| led.server == server);
+    let returns = led.clone().zip(led.skip(1)).filter(|(before, after)| before.term == after.term);
+    returns.map(|(before, after)| (before.until, after.from))
+}
+
 /// Returns the periods in which this server may have stopped its clock, in order of their starts.
 pub(super) fn allowed_stops(history: &History, server: Server) -> impl Iterator<Item = (Time, Time)> {
-    let led = history.leaders.iter().filter(|led| led.server == server);
-    let returns = led.clone().zip(led.skip(1)).filter(|(before, after)| before.term == after.term);
-    let doubts = returns.map(|(before, after)| (before.until, after.from + GRACE));
+    let doubts = doubts(history, server).map(|(from, to)| (from, to + GRACE));
     let mut stops = Vec::from_iter(doubts.chain(stalls(history, server)));
     stops.sort_unstable();
     stops.into_iter()

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Findings,
-    commit_waits::allowed_stops,
+    commit_waits::{allowed_stops, doubts},
     facts::{Facts, time},
     leases::{MS, ROUNDING, at_fastest, at_slowest},
     weather::{common, joined},
@@ -38,10 +38,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             Some((before, pauses)) => {
                 let stopped = common(stops, before.at, at);
                 let due = dues.get(&(server, before.clock_ms)).filter(|_| pauses.is_empty());
+                let due = due.filter(|(known, _)| led_for(history, server, *known, at) > POLL + PULSE);
                 findings.judged("leader_clock: never fast");
                 findings.judged_if("leader_clock: never slow", stopped < at - before.at);
-                findings
-                    .judged_if("leader_clock: due entries", due.is_some_and(|(known, _)| at > known + POLL + PULSE));
+                findings.judged_if("leader_clock: due entries", due.is_some());
                 wrong_rate(history, before, *stamp, &pauses, stopped).or_else(|| late(due?, *stamp))
             }
             None => wrong_start(history, highest_ms, *stamp, findings),
@@ -111,8 +111,14 @@ fn dues(facts: &Facts<'_>) -> BTreeMap<(Server, u64), (Time, u64)> {
     dues
 }
 
+/// A leader proposes nothing while it doubts its majority.
+fn led_for(history: &History, server: Server, from: Time, to: Time) -> Time {
+    let doubted: Time = doubts(history, server).map(|(begin, end)| end.min(to).saturating_sub(begin.max(from))).sum();
+    to.saturating_sub(from) - doubted
+}
+
 fn late(&(known, due_ms): &(Time, u64), now: Stamp) -> Option<String> {
-    let is_late = now.at > known + POLL + PULSE && now.clock_ms * MS > due_ms * MS + POLL;
+    let is_late = now.clock_ms * MS > due_ms * MS + POLL;
     is_late.then(|| format!("but has known since {} that an entry was due at {due_ms} ms", time(known)))
 }
 
@@ -169,5 +175,19 @@ mod tests {
         };
         accepts(check, &next_at(1_601));
         rejects(check, &next_at(2_000), "due at 600 ms");
+    }
+
+    #[test]
+    fn an_expiry_may_wait_for_the_end_of_a_doubt_but_no_longer() {
+        let next_at = |at_ms| {
+            let mut history = stamped(&[(1_100, 100), (at_ms, at_ms - 2_000)]);
+            let led = |from: Time, until: Time| Led { server: 1, term: 1, from: from * MS, until: until * MS };
+            history.leaders = vec![led(1_000, 2_000), led(3_000, 9_000)];
+            let entry = Entry { stamp_ms: 100, clock_ms: Some(100), next_deadline_ms: Some(600), ..Entry::default() };
+            log(&mut history, vec![(2_500 * MS, entry)]);
+            history
+        };
+        accepts(check, &next_at(3_001));
+        rejects(check, &next_at(3_400), "due at 600 ms");
     }
 }
