@@ -226,6 +226,7 @@ pub const EXPECTED: &[Expected] = expected! {
     AnyFollowerConfirms, Calm, true, ["scenario"];
     OldAnswerConfirms, Calm, true, ["majorities", "revision_order", "linearizable_keys"];
     OnlyHashesCompared, Calm, false, ["progress"];
+    LostCommitTaken, Calm, false, ["no panic", "progress"];
     FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"];
     MinorityFollowerStaysReady, Calm, false, ["agreement"];
     MutedFollowerStaysReady, Calm, false, ["agreement", "progress"];
@@ -459,8 +460,8 @@ mod tests {
         assert_eq!(bugs, Bug::ALL);
         assert!(bugs.len() >= 24);
         assert!(EXPECTED.iter().all(|expected| !expected.checkers.is_empty() && expected.what.ends_with('.')));
-        let known =
-            |name: &&str| crate::checkers::names().chain([crate::checkers::SCENARIO]).any(|known| known == *name);
+        let others = [crate::checkers::SCENARIO, crate::checkers::NO_PANIC];
+        let known = |name: &&str| crate::checkers::names().chain(others).any(|known| known == *name);
         assert!(EXPECTED.iter().all(|expected| expected.checkers.iter().all(known)));
     }
 

@@ -52,7 +52,7 @@ impl ForeignHistory {
         // Until its first commit, an openraft leader repeats the commit index that it last heard,
         // even if it refused that history. A follower would take that id for its own entry's.
         request.leader_commit = request.leader_commit.filter(|id| is_own(*id) || ids(request).any(|sent| sent == *id));
-        // Let a deposed leader's request through: raft answers it with the higher vote.
+        // Let a deposed leader's request through, so that it is answered with the higher vote.
         let Some(committed) = committed.filter(|committed| committed.leader_id <= leader) else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft_rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use ringfence_proto::v1::FileChecks;
@@ -18,7 +18,7 @@ use crate::{
     leadership::eligibility::Eligibility,
     network::{forward::Forwarder, pool::Pool, transfers::Transfers},
     storage::disk::Disk,
-    types::{LogId, TypeConfig},
+    types::{LogId, TypeConfig, Vote},
 };
 
 pub struct Parts {
@@ -46,12 +46,27 @@ impl Parts {
         self.raft.data_metrics().borrow_watched().local_committed
     }
 
-    /// Gives raft a leader's request, unless it contradicts this member's committed entries.
+    /// Returns the answer to a request with this vote, if a newer vote has deposed its sender.
+    ///
+    /// Raft would answer the same, but still take the request's commit index. After a rollback, a new
+    /// leader may lack that entry, and would never apply another one.
+    pub fn answer_deposed(&self, sender: Vote) -> Option<AppendResult<TypeConfig>> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LostCommitTaken => return None);
+        let own = self.raft.server_metrics().borrow_watched().vote;
+        (sender.leader_id < own.leader_id).then_some(Err(AppendError::HigherVote(own)))
+    }
+
+    /// Gives raft a leader's request, unless it contradicts this member's committed entries, or its
+    /// sender is deposed.
     pub async fn append_entries(
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, Status> {
         self.admission.foreign_history.check(&mut request, self.local_committed())?;
+        if let Some(answer) = self.answer_deposed(request.vote) {
+            return Ok(answer);
+        }
         self.raft.append_entries(request).await.map_err(|error| Status::unavailable(error.to_string()))
     }
 }
