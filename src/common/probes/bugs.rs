@@ -331,7 +331,7 @@ bank! {
     OldAnswerConfirms = "old-answer-confirms",
     /// A member whose log differs only in entries without effect isn't quarantined.
     OnlyHashesCompared = "only-hashes-compared",
-    /// After a rollback, a new leader takes a commit that it lacks from its predecessor's late request.
+    /// After a rollback, a new leader takes a commit that it lacks from its predecessor.
     LostCommitTaken = "lost-commit-taken",
     /// A founder asks for votes before it takes part.
     FounderAsksForVotes = "founder-asks-for-votes",

@@ -48,8 +48,8 @@ impl Parts {
 
     /// Returns the answer to a request with this vote, if a newer vote has deposed its sender.
     ///
-    /// Raft would answer the same, but still take the request's commit index. After a rollback, a new
-    /// leader may lack that entry, and would never apply another one.
+    /// Raft would answer the same, but still take the request's commit index. After a rollback, a
+    /// new leader may lack that entry, and would never apply another one.
     pub fn answer_deposed(&self, sender: Vote) -> Option<AppendResult<TypeConfig>> {
         #[cfg(madsim)]
         ringfence_probes::plant!(LostCommitTaken => return None);
