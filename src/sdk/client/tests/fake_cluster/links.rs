@@ -37,7 +37,9 @@ async fn the_client_falls_back_to_grpc_if_a_port_refuses_or_ignores_links() {
 #[tokio::test]
 async fn a_token_goes_over_grpc_to_a_member_whose_links_know_no_tokens() {
     let mut front = Front::new().await;
-    let client = builder(std::slice::from_ref(&front.node)).credentials(Credentials::token("secret")).build().unwrap();
+    // A numbered write may be sent twice, because the wait for the link uses up its first attempt.
+    let unnumbered = builder(std::slice::from_ref(&front.node)).numbered_writes(false);
+    let client = unnumbered.credentials(Credentials::token("secret")).build().unwrap();
     let put = tokio::spawn(async move { client.kv().put("a", "").await });
     let mut connection = front.connection().await;
     assert_eq!(preface::agree(&mut connection, &[Kind::Calls, Kind::Watches]).await.unwrap(), None);
