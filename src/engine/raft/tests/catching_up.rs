@@ -54,15 +54,31 @@ impl Relay {
     }
 }
 
-/// Writes small entries until the leader has written this many more snapshots.
+/// Writes small entries until each node has written this many more snapshots. Counting the leader's
+/// wouldn't do: a follower that gets many entries at once writes only one.
 async fn write_snapshots(nodes: &[Running], snapshots: usize) {
     for _ in 0..snapshots {
-        let leads = &nodes[leader(nodes).await].node;
-        let before = leads.status().snapshot;
-        while leads.status().snapshot == before {
+        let before: Vec<u64> = nodes.iter().map(|running| running.node.status().snapshot).collect();
+        while nodes.iter().zip(&before).any(|(running, before)| running.node.status().snapshot == *before) {
             put_many(nodes, "small", 5, b"v").await;
         }
     }
+}
+
+fn have_purged(nodes: &[Running], index: u64) -> bool {
+    nodes.iter().all(|running| running.node.status().purged >= index)
+}
+
+/// Writes until all present entries are purged. A leader postpones a purge while it tries to send
+/// those entries, even to a member that is down.
+async fn purge_all(nodes: &[Running]) {
+    let last = propose(nodes, vec![put("small", "v")]).await;
+    let purging = async {
+        while !have_purged(nodes, last) {
+            write_snapshots(nodes, 1).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, purging).await.expect("the log is purged");
 }
 
 /// Member 3 misses entries that are purged, and returns. The leader writes `snapshots` more
@@ -77,7 +93,7 @@ async fn catches_up(loses_disk: bool, snapshots: usize) {
         let value: Vec<u8> = std::iter::repeat_with(rand::random).take(VALUE_BYTES).collect();
         propose(&nodes, vec![put(&format!("large{number}"), value)]).await;
     }
-    write_snapshots(&nodes, 3).await;
+    purge_all(&nodes).await;
     if loses_disk {
         plan.disks.disk(3).lose_log();
         plan.disks.disk(3).lose_snapshots();
@@ -90,13 +106,13 @@ async fn catches_up(loses_disk: bool, snapshots: usize) {
     write_snapshots(&nodes, snapshots).await;
     relay.is_open.store(true, Ordering::SeqCst);
     nodes.push(back);
-    put_everywhere(&nodes, "a", "2").await;
+    let reached = propose(&nodes, vec![put("a", "2")]).await;
+    same_everywhere(&nodes, reached).await;
     let bytes = relay.bytes.load(Ordering::SeqCst);
     assert!(bytes < 2 * STATE_BYTES, "{bytes} bytes were sent for a state of {STATE_BYTES}");
 
-    let reached = nodes[2].node.status().applied;
     write_snapshots(&nodes, 3).await;
-    until("the log is purged again", || nodes.iter().all(|running| running.node.status().purged >= reached)).await;
+    until("the log is purged again", || have_purged(&nodes, reached)).await;
     stop_all(nodes).await;
 }
 
