@@ -431,13 +431,22 @@ fn a_check_beside_writes_and_purges_finds_nothing() {
     engine.check(&Pace::full()).unwrap();
 }
 
+/// Damages the records that consist of this byte. sled moves its pages, so their places vary.
+fn zero_runs_of(byte: u8, path: &Path) {
+    const RUN: usize = 256;
+    let file = fs::File::options().write(true).open(path).unwrap();
+    for (number, _) in fs::read(path).unwrap().chunks(RUN).enumerate().filter(|(_, run)| *run == [byte; RUN]) {
+        file.write_all_at(&[0; RUN], (number * RUN) as u64).unwrap();
+    }
+}
+
 #[test]
 fn writes_and_purges_go_on_beside_pages_that_sled_cant_read() {
     let (directory, engine) = with_small_segments();
-    // This is more than sled's cache holds.
-    (0..3000).for_each(|index| sync(&engine, &[append(index, 3000)]));
-    let file = fs::File::options().write(true).open(directory.path().join("log/db")).unwrap();
-    file.write_all_at(&vec![0; 4 * SEGMENT_BYTES], SEGMENT_BYTES as u64).unwrap();
+    (0..700).for_each(|index| sync(&engine, &[Write::Append { index, record: vec![7; 3000].into() }]));
+    // These push the first records out of sled's cache.
+    (700..3000).for_each(|index| sync(&engine, &[append(index, 3000)]));
+    zero_runs_of(7, &directory.path().join("log/db"));
     let mut next = 0;
     while next < 2990 {
         next = engine.remove_some(next..2990).unwrap();
