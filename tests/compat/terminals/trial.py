@@ -145,7 +145,9 @@ class Trial:
 
     def until_suspended(self) -> None:
         def is_suspended() -> bool:
-            return all(one.is_stopped for one in self.holders() + self.workers())
+            # A reader that hasn't stopped yet would take the line that is meant for the shell.
+            job = self.holders() + self.running("./reader.sh") + self.workers()
+            return all(one.is_stopped for one in job)
 
         self.until("the job is suspended", is_suspended)
         self.until("the shell has the terminal", self.shell.has_terminal)
