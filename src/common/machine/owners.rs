@@ -30,9 +30,21 @@ pub fn give_to_owner(path: &Path) -> io::Result<()> {
         .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
         .open(path)
         .and_then(|file| give(&file, &owner));
+    unless_forbidden(given)
+}
+
+/// Like [`give_to_owner`], for a file and its directory that are open.
+pub(crate) fn give_open(file: &File, directory: &File) -> io::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    unless_forbidden(give(file, &directory.metadata()?))
+}
+
+/// In containers and on network file systems, root may lack the right to change owners. The file
+/// may also have been deleted.
+fn unless_forbidden(given: io::Result<()>) -> io::Result<()> {
     match given {
-        // Ignore these errors: in containers and on network file systems, root may lack the right
-        // to change owners. The file may also have been deleted.
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => Ok(()),
         given => given,
     }

@@ -18,6 +18,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         disk::{self, Disk},
+        held::Held,
         paths::Paths,
         snapshots::{Snapshots, files::RealFiles},
     },
@@ -47,8 +48,8 @@ pub fn while_stopped(settings: &NodeSettings) {
     let place = Paths::new(directory).snapshots();
     let remove = || {
         let _lock = disk::lock(directory).map_err(io::Error::other)?;
-        let (snapshots, _) =
-            Snapshots::open(Arc::new(RealFiles::open(&place)?), settings.cluster, &Default::default())?;
+        let files = RealFiles::open(&Held::open(directory).map_err(io::Error::other)?)?;
+        let (snapshots, _) = Snapshots::open(Arc::new(files), settings.cluster, &Default::default())?;
         snapshots.remove_unfinished()?;
         snapshots.keep_only_newest()
     };

@@ -5,7 +5,7 @@
 //! its own log and snapshots. Each record and file is replaced atomically: after a crash the
 //! directory is whole, and a second run does the rest.
 
-use std::{io, path::Path};
+use std::{io, path::Path, sync::Arc};
 
 use ringfence_consensus::Member;
 use ringfence_proto::storage as pb;
@@ -22,6 +22,7 @@ use crate::{
             layout,
         },
         disk::{self, directory, examination::expect_own, verdict},
+        held::Held,
         log_store::{
             record,
             scan::{self, Scan},
@@ -47,7 +48,8 @@ pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Res
         return Err(at(io::Error::other("it holds no member's data")));
     }
     let _lock = disk::lock(path)?;
-    let candidate = verdict::expect_files(&paths).and_then(|()| Candidate::open(&paths)).map_err(at)?;
+    let held = Held::open(path)?;
+    let candidate = verdict::expect_files(&paths).and_then(|()| Candidate::open(&held)).map_err(at)?;
     if let Some(identity) = scan::mark::<pb::Identity>(candidate.log(), Mark::Identity).map_err(at)? {
         expect_own(&identity, settings, path)?;
     }
@@ -55,7 +57,7 @@ pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Res
     let engine = candidate.accept().map_err(at)?;
     directory::give_all_to_owner(path).map_err(at)?;
     let mut all = in_log(&engine, listed).map_err(at)?;
-    all.extend(in_snapshots(&paths.snapshots(), settings.cluster, listed).map_err(at)?);
+    all.extend(in_snapshots(&held, settings.cluster, listed).map_err(at)?);
     let newest = all.into_iter().max_by_key(|stored| *stored.log_id()).unwrap_or_default();
     Ok(members_in(&newest))
 }
@@ -95,9 +97,8 @@ fn in_log(engine: &DiskEngine, listed: &[Member]) -> io::Result<Vec<StoredMember
 }
 
 /// Rewrites the snapshots' memberships, and returns them.
-fn in_snapshots(place: &Path, cluster: u64, listed: &[Member]) -> io::Result<Vec<StoredMembership>> {
-    let (files, mut all) = (RealFiles::open(place)?, Vec::new());
-    directory::give_to_owner(place)?;
+fn in_snapshots(held: &Arc<Held>, cluster: u64, listed: &[Member]) -> io::Result<Vec<StoredMembership>> {
+    let (files, mut all) = (RealFiles::open(held)?, Vec::new());
     for name in files.list()?.iter().filter(|name| name.ends_with(SUFFIX)) {
         // The server skips a damaged snapshot too.
         let (mut input, _) = files.open(name)?;

@@ -5,6 +5,7 @@ pub mod disk;
 pub mod disk_records;
 pub mod free_space;
 pub mod growth;
+pub mod held;
 pub mod identity;
 pub mod log_store;
 pub mod pace;

@@ -9,9 +9,11 @@ pub const RESTORING: &str = "restoring";
 pub const LOG: &str = "log";
 const LOG_COPY: &str = "log.new";
 const LOG_REPLACED: &str = "log.old";
-const MARKER: &str = "log.synced";
+pub const MARKER: &str = "log.synced";
 const TAIL: &str = "log.tail";
 pub const SNAPSHOTS: &str = "snapshots";
+pub const MEMBER: &str = ".member";
+pub const EVIDENCE: &str = ".damaged";
 
 /// The names that belong to a member's data. Its other files are hidden, so that restores and
 /// earlier releases accept a directory that has only those.
@@ -72,12 +74,12 @@ impl Paths {
     }
 
     pub fn member(&self) -> PathBuf {
-        self.directory.join(".member")
+        self.directory.join(MEMBER)
     }
 
     /// The folder that keeps damaged files.
     pub fn damaged(&self) -> PathBuf {
-        self.directory.join(".damaged")
+        self.directory.join(EVIDENCE)
     }
 
     /// The paths that an operator may have linked to another volume.

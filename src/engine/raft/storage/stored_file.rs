@@ -23,14 +23,22 @@ pub struct StoredFile<'a> {
 
 impl<'a> StoredFile<'a> {
     pub fn open(path: &Path, pace: &'a Pace<'a>) -> io::Result<Self> {
-        Ok(Self { file: Uncached::new(File::open(path)?, SLICE_BYTES), pace, position: 0 })
+        Ok(Self::of(File::open(path)?, pace))
+    }
+
+    pub fn of(file: File, pace: &'a Pace<'a>) -> Self {
+        Self { file: Uncached::new(file, SLICE_BYTES), pace, position: 0 }
     }
 
     /// Reads a whole file. A small one takes a single read, so its parts are of one moment.
     pub fn contents(path: &Path, pace: &'a Pace<'a>) -> io::Result<Vec<u8>> {
-        let mut file = Self::open(path, pace)?;
-        let mut bytes = vec![0; file.length()? as usize];
-        let read = file.read_at(0, &mut bytes)?;
+        Self::open(path, pace)?.whole()
+    }
+
+    /// Like [`StoredFile::contents`], for a file that is open.
+    pub fn whole(mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; self.length()? as usize];
+        let read = self.read_at(0, &mut bytes)?;
         bytes.truncate(read);
         Ok(bytes)
     }

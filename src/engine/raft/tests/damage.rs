@@ -236,6 +236,30 @@ async fn a_member_whose_directory_is_deleted_stops() {
     stop_all(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_stops_at_a_folder_that_arrives_late_and_changes_nothing_in_it() {
+    let (real, _) = members(1 << 20, 10).await;
+    for part in ["", "log", "snapshots"] {
+        let plan = Plan { snapshot_entries: 2, keep_entries: 0, ..Plan::on_sled(1) };
+        let (directory, bare) = (plan.disks.directory(1), plan.disks.directory(2));
+        let link = if part.is_empty() { directory.clone() } else { directory.join(part) };
+        fs::create_dir_all(link.parent().unwrap()).and(fs::create_dir_all(&bare)).unwrap();
+        std::os::unix::fs::symlink(&bare, &link).unwrap();
+        let nodes = plan.start_cluster().await;
+        propose(&nodes, vec![put("k", "v")]).await;
+
+        let (volume, draft) = (scratch(), link.with_extension("link"));
+        real.write(volume.path());
+        std::os::unix::fs::symlink(volume.path().join(part), &draft).unwrap();
+        fs::rename(draft, &link).unwrap();
+        nodes[0].node.snapshot().await;
+        let ending = tokio::time::timeout(PATIENCE, nodes[0].node.failed()).await.unwrap();
+        assert!(ending.message.contains("another folder has appeared there"), "{ending:?}");
+        stop_all(nodes).await;
+        assert!(Image::of(volume.path()) == real, "{part}");
+    }
+}
+
 #[test]
 fn the_server_and_the_check_name_snapshots_that_cant_be_listed() {
     let (directory, copies) = (scratch(), scratch());

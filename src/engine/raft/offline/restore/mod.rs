@@ -31,9 +31,10 @@ use crate::{
     StartError,
     membership::restored::{self, FirstDisk},
     storage::{
-        backends::disk::DiskEngine,
+        backends::disk::Candidate,
         disk::{self, directory},
-        paths::{LOCK, Paths, RESTORING},
+        held::Held,
+        paths::{LOCK, RESTORING},
         snapshots::{files::RealFiles, format},
     },
 };
@@ -263,11 +264,11 @@ fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
 }
 
 fn write(directory: &Path, founding: &Founding, origin: Origin, state: &State) -> io::Result<()> {
-    let paths = Paths::new(directory);
-    let files = Arc::new(RealFiles::open(&paths.snapshots())?);
+    let held = Held::open(directory).map_err(io::Error::other)?;
+    let files = Arc::new(RealFiles::open(&held)?);
     let disk =
         FirstDisk { cluster: founding.cluster, member: &founding.founder, others: &founding.others, origin, state };
-    disk.write(files, &DiskEngine::open(&paths.log().folder)?)
+    disk.write(files, &Candidate::open(&held)?.accept()?)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -40,7 +40,11 @@ use super::{
 use crate::{
     failure::is_full,
     storage::{
-        disk::directory::give_all_to_owner, free_space::free_at, pace::Pace, paths::Paths,
+        disk::directory::give_all_to_owner,
+        free_space::free_at,
+        held::{Displaced, GONE, Held},
+        pace::Pace,
+        paths::Paths,
         snapshots::files::sync_parent,
     },
 };
@@ -56,7 +60,7 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A log that can be read, but whose directory isn't accepted yet. Dropping it deletes its copy.
 pub struct Candidate {
-    paths: Paths,
+    held: Arc<Held>,
     recovered: Recovered,
     /// `None` if sled has opened the log's own files. This is dropped after the database.
     copy: Option<Copy>,
@@ -84,20 +88,22 @@ impl Candidate {
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
     /// disk.
-    pub fn open(paths: &Paths) -> io::Result<Self> {
-        replacement::finish(paths)?;
+    pub fn open(held: &Arc<Held>) -> io::Result<Self> {
+        let paths = &held.paths;
         if let Some(file) = layout::look_up(&paths.log().db())? {
             let copy = Copy { paths: paths.clone(), _original: lock(&paths.log())? };
             replacement::remove(&paths.log_copy().folder)?;
             if free_at(&paths.directory)? >= file.len() + 2 * SEGMENT_BYTES as u64 {
                 match recovery::in_copy(paths, &paths.log_copy()) {
                     Err(error) if is_full(&error) => {}
-                    recovered => return Ok(Self { paths: paths.clone(), recovered: recovered?, copy: Some(copy) }),
+                    recovered => return Ok(Self { held: held.clone(), recovered: recovered?, copy: Some(copy) }),
                 }
             }
             tracing::warn!("the disk has no room for a copy of the log, so the log is recovered in place");
         }
-        Ok(Self { paths: paths.clone(), recovered: recovery::in_place(paths)?, copy: None })
+        let recovered = recovery::in_place(paths)?;
+        held.follow_log()?;
+        Ok(Self { held: held.clone(), recovered, copy: None })
     }
 
     pub fn log(&self) -> &dyn ReadLog {
@@ -107,7 +113,9 @@ impl Candidate {
     /// Makes the recovered database the log. An older release's `log.tail` stays until
     /// [`DiskEngine::remove_tail`].
     pub fn accept(self) -> io::Result<DiskEngine> {
-        let Self { paths, mut recovered, copy } = self;
+        let Self { held, mut recovered, copy } = self;
+        held.expect_in_place()?;
+        let paths = held.paths.clone();
         if let Some(marked) = recovered.first_marker {
             sync_marker::write_durably(paths.marker(), marked)?;
         }
@@ -119,11 +127,12 @@ impl Candidate {
                 recovered = recovery::in_place(&paths)?;
             } else {
                 replacement::finish(&paths)?;
+                held.follow_log()?;
             }
         }
         let log = Log::of(&paths, recovered.database)?;
         replacement::remove(&paths.log_replaced())?;
-        let engine = DiskEngine { log: Mutex::new(log), paths, bytes: AtomicU64::new(0) };
+        let engine = DiskEngine { log: Mutex::new(log), held, paths, bytes: AtomicU64::new(0) };
         engine.measure();
         Ok(engine)
     }
@@ -134,6 +143,7 @@ pub struct DiskEngine {
     /// Also, sled rewrites pages during reads, and the write budget (rule 5 in `sled.rs`) must
     /// account for those writes.
     log: Mutex<Log>,
+    held: Arc<Held>,
     paths: Paths,
     /// The file's size after the last sync. Status requests must not wait for the disk.
     bytes: AtomicU64,
@@ -179,7 +189,7 @@ impl DiskEngine {
     /// Opens or creates the log at `path`, which is `log` in a data directory, and accepts it
     /// without a look at the directory's other files. Fails like [`Candidate::open`].
     pub fn open(path: &Path) -> io::Result<Self> {
-        Candidate::open(&Paths::new(path.parent().unwrap_or(path)))?.accept()
+        Candidate::open(&Held::open(path.parent().unwrap_or(path)).map_err(io::Error::other)?)?.accept()
     }
 
     /// Reads the file's size, and remembers it.
@@ -203,6 +213,7 @@ impl DiskEngine {
     /// Replaces the database with a copy of its records from index `first` on, which leaves the old
     /// one as `log.old`. Fails like [`LogEngine::rewrite`].
     fn replace(&self, log: &mut Log, first: u64, segment_bytes: usize) -> io::Result<io::Result<()>> {
+        self.expect_own_files()?;
         log.sync()?;
         let (paths, place) = (&self.paths, self.paths.log_copy().folder);
         let copied = replacement::remove(&place).and_then(|()| log.database.copy_to(&place, first, segment_bytes));
@@ -211,6 +222,7 @@ impl DiskEngine {
             Err(error) => return replacement::remove(&place).map(|()| Err(error)),
         };
         replacement::finish(paths)?;
+        self.held.follow_log()?;
         // A marker that was overwritten may be too long.
         if layout::look_up(&paths.marker())?.is_some_and(|file| file.len() > sync_marker::BYTES) {
             fs::remove_file(paths.marker())?;
@@ -297,8 +309,13 @@ impl LogEngine for DiskEngine {
         Err(Flaw::new(&overwritten, "it was overwritten or cut short"))
     }
 
-    fn is_abandoned(&self) -> bool {
-        [self.paths.lock(), self.paths.log().db()].iter().all(|file| layout::exists(file).is_ok_and(|found| !found))
+    fn expect_own_files(&self) -> Result<(), Displaced> {
+        self.held.expect_in_place()?;
+        let is_missing = |file: &Path| layout::exists(file).is_ok_and(|found| !found);
+        if is_missing(&self.paths.lock()) && is_missing(&self.paths.log().db()) {
+            return Err(Displaced { path: self.paths.log().db(), what: GONE });
+        }
+        Ok(())
     }
 
     fn check(&self, pace: &Pace<'_>) -> io::Result<()> {

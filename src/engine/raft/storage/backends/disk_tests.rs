@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::{Candidate, DiskEngine, create};
 use crate::storage::{
     backends::{Flaw, LogEngine, Mark, ReadLog, Write, reader::salvage::Salvaged, recovery},
+    held::Held,
     pace::Pace,
     paths::Paths,
 };
@@ -354,7 +355,7 @@ fn a_log_that_isnt_accepted_keeps_every_byte() {
     let torn = crashed(directory.path());
     flip(&torn.path().join("log/db"), position(&torn.path().join("log/db"), &record(2, 100)) + 200);
     let before = contents(torn.path());
-    drop(Candidate::open(&Paths::new(torn.path())));
+    drop(Candidate::open(&Held::open(torn.path()).unwrap()));
     assert!(contents(torn.path()) == before);
 }
 

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::pace::Pace;
+use super::{held::Displaced, pace::Pace};
 use crate::failure::{is_disks_fault, is_gone};
 
 mod budget;
@@ -167,9 +167,10 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether the whole data directory was moved or emptied, which only a person does.
-    fn is_abandoned(&self) -> bool {
-        false
+    /// Checks that nothing has taken the place of the member's data, and that the whole directory
+    /// wasn't emptied. Neither is damage, so the member must stop, and mend nothing.
+    fn expect_own_files(&self) -> Result<(), Displaced> {
+        Ok(())
     }
 
     /// Reads the log from the disk, and checks that a restart would find all that this engine has

@@ -10,13 +10,15 @@ use super::{
     verdict::{self, Contents, Verdict},
 };
 use crate::{
-    DataPlace, NodeSettings, StartError,
+    MemoryDisk, NodeSettings, StartError,
     errors::start_error,
     storage::{
         backends::{Flaw, LogEngine, Mark, ReadLog, disk::Candidate, layout, memory::Handle},
+        held::Held,
         log_store::scan::{self, Scan},
         paths::Paths,
         progress::Progress,
+        repair::home::Home,
         snapshots::{
             Snapshots,
             files::{Files, RealFiles},
@@ -29,6 +31,21 @@ pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 /// How often a start reads a directory whose readings differ.
 const READINGS_MAX: usize = 3;
 
+/// A member's disk, which this process has to itself.
+pub enum Place {
+    Directory(Arc<Held>),
+    Memory(MemoryDisk),
+}
+
+impl Place {
+    pub fn home(&self) -> Arc<dyn Home> {
+        match self {
+            Self::Directory(held) => held.clone(),
+            Self::Memory(disk) => Arc::new(disk.open()),
+        }
+    }
+}
+
 /// A directory that is whole or empty.
 pub struct Examined {
     pub log: Log,
@@ -39,26 +56,27 @@ pub struct Examined {
 
 /// A log that has only been read.
 pub enum Log {
-    Directory(Box<Candidate>),
+    Directory(Box<Candidate>, Arc<Held>),
     Memory(Handle),
 }
 
 impl Log {
     fn reader(&self) -> &dyn ReadLog {
         match self {
-            Self::Directory(candidate) => candidate.log(),
+            Self::Directory(candidate, _) => candidate.log(),
             Self::Memory(handle) => handle,
         }
     }
 
     /// Accepts the directory, and opens its log for writing.
-    pub fn accept(self, paths: &Paths) -> Result<Arc<dyn LogEngine>, StartError> {
-        let candidate = match self {
-            Self::Directory(candidate) => candidate,
+    pub fn accept(self) -> Result<Arc<dyn LogEngine>, StartError> {
+        let (candidate, held) = match self {
+            Self::Directory(candidate, held) => (candidate, held),
             Self::Memory(handle) => return Ok(Arc::new(handle)),
         };
+        let paths = &held.paths;
         let engine = candidate.accept().map_err(|error| in_log(paths, error))?;
-        RealFiles::open(&paths.snapshots()).map_err(|error| start_error(&paths.snapshots(), error))?;
+        RealFiles::open(&held).map_err(|error| start_error(&paths.snapshots(), error))?;
         let finished = engine.remove_tail().and_then(|()| directory::give_all_to_owner(&paths.directory));
         finished.map_err(|error| start_error(&paths.directory, error))?;
         Ok(Arc::new(engine))
@@ -93,35 +111,35 @@ pub fn unsteady() -> io::Error {
 /// [`StartError::Damaged`] only if two readings agree on the damage.
 pub fn examine(
     settings: &NodeSettings,
-    paths: &Paths,
+    place: &Place,
     founds: bool,
     progress: &Progress,
 ) -> Result<Examined, StartError> {
     let damage = |read: &Result<Examined, StartError>| read.as_ref().err().and_then(StartError::flaw);
-    until_readings_agree(|| read_once(settings, paths, founds, progress), damage)
-        .unwrap_or_else(|| Err(start_error(&paths.directory, unsteady())))
+    until_readings_agree(|| read_once(settings, place, founds, progress), damage)
+        .unwrap_or_else(|| Err(start_error(&place.home().paths().directory, unsteady())))
 }
 
 fn read_once(
     settings: &NodeSettings,
-    paths: &Paths,
+    place: &Place,
     founds: bool,
     progress: &Progress,
 ) -> Result<Examined, StartError> {
+    let paths = &place.home().paths();
     let (path, in_log) = (&paths.directory, |error| in_log(paths, error));
     let at = |error| start_error(path, error);
-    let (log, files): (Log, Arc<dyn Files>) = match &settings.data {
-        DataPlace::Directory(_) => {
-            let files = RealFiles::at(&paths.snapshots());
-            files.list().map_err(|error| start_error(&paths.snapshots(), error))?;
+    let (log, files): (Log, Arc<dyn Files>) = match place {
+        Place::Directory(held) => {
+            let files = RealFiles::at(held).map_err(|error| start_error(&paths.snapshots(), error))?;
             verdict::expect_files(paths).map_err(in_log)?;
             // Refuse before the log is created, so that the operator can move the files into place.
             if !layout::current(paths).and_then(|log| layout::exists(&log.db())).map_err(at)? {
                 misplaced::expect_none(path, founds)?;
             }
-            (Log::Directory(Box::new(Candidate::open(paths).map_err(in_log)?)), Arc::new(files))
+            (Log::Directory(Box::new(Candidate::open(held).map_err(in_log)?), held.clone()), Arc::new(files))
         }
-        DataPlace::Memory(disk) => {
+        Place::Memory(disk) => {
             disk.reload_log().map_err(at)?;
             (Log::Memory(disk.open()), Arc::new(disk.open()))
         }
@@ -141,7 +159,7 @@ fn read_once(
             let failed = skipped.pop().map(|(name, error)| start_error(&paths.snapshots().join(name), error));
             return Err(failed.unwrap_or_else(|| flaw.into()));
         }
-        Verdict::Empty if matches!(log, Log::Directory(_)) => misplaced::expect_none(path, founds)?,
+        Verdict::Empty if matches!(log, Log::Directory(..)) => misplaced::expect_none(path, founds)?,
         Verdict::Empty | Verdict::Whole => {}
     }
     for flaw in unreadable {

@@ -14,6 +14,7 @@ use super::{
     backends::{Flaw, LogEngine, Mark, layout},
     free_space::FreeSpace,
     growth::Growth,
+    held::Held,
     identity::{StoredIdentity, random_id},
     log_store::{LogStore, record, scan::Scan},
     paths::Paths,
@@ -36,7 +37,7 @@ pub(crate) mod verdict;
 
 pub use super::backends::recovery::stay_if_recovering;
 pub use examination::FORMAT;
-use examination::{Examined, examine, expect_own};
+use examination::{Examined, Place, examine, expect_own};
 
 /// An open disk. Clones share it.
 #[derive(Clone)]
@@ -80,18 +81,18 @@ impl Disk {
 
 /// Opens the disk and verifies all of its contents. This call blocks.
 pub fn open(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress) -> Result<Disk, StartError> {
-    let home: Arc<dyn Home> = match &settings.data {
-        DataPlace::Directory(path) => Arc::new(Paths::new(path)),
-        DataPlace::Memory(disk) => Arc::new(disk.open()),
+    let (lock, place) = match &settings.data {
+        DataPlace::Directory(path) => (Some(Arc::new(enter(&Paths::new(path))?)), Place::Directory(Held::open(path)?)),
+        DataPlace::Memory(disk) => (None, Place::Memory(disk.clone())),
     };
+    let home = place.home();
     let paths = home.paths();
     let at = |error| start_error(&paths.directory, error);
     let free_space = FreeSpace::new(settings.data.clone(), settings.disk_reserve_bytes).map_err(at)?;
-    let lock = matches!(settings.data, DataPlace::Directory(_)).then(|| enter(&paths)).transpose()?.map(Arc::new);
     let stored = member_file::read(&*home);
     let member_file = Arc::new(MemberFile::new(home.clone(), &stored));
     let Opened { engine, identity, scan, snapshots, repair } =
-        open_contents(settings, &home, stored, &member_file, progress)?;
+        open_contents(settings, &place, stored, &member_file, progress)?;
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index);
     let stall = Arc::new(Stall::default());
     let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.snapshot_scaling);
@@ -119,11 +120,12 @@ fn enter(paths: &Paths) -> Result<File, StartError> {
 /// the member file's content.
 fn open_contents(
     settings: &NodeSettings,
-    home: &Arc<dyn Home>,
+    place: &Place,
     stored: io::Result<Option<pb::MemberFile>>,
     member_file: &MemberFile,
     progress: &Progress,
 ) -> Result<Opened, StartError> {
+    let home = &place.home();
     let paths = home.paths();
     let at = |error| start_error(&paths.directory, error);
     let is_own = |file: &&pb::MemberFile| expect_own(&named_by(file), settings, &paths.directory).is_ok();
@@ -132,7 +134,7 @@ fn open_contents(
         _ => None,
     };
     let founds = !settings.joins && returning.is_none();
-    let Examined { log, identity, scan, snapshots } = match examine(settings, &paths, founds, progress) {
+    let Examined { log, identity, scan, snapshots } = match examine(settings, place, founds, progress) {
         Ok(examined) => examined,
         Err(error) => return begin_repair(settings, home, stored, error.flaw().ok_or(error)?),
     };
@@ -143,7 +145,7 @@ fn open_contents(
     {
         return Err(start_error(&paths.member(), error));
     }
-    let engine = log.accept(&paths)?;
+    let engine = log.accept()?;
     let new =
         pb::Identity { format: file_format(0), cluster: settings.cluster, node: settings.id, ..Default::default() };
     #[cfg(madsim)]

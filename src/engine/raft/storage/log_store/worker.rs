@@ -93,17 +93,10 @@ impl Worker {
     }
 
     /// Returns how long to wait for a job before the next call of [`Worker::begin`]. Now and then
-    /// it first checks that the log's files are in place, and stops the node if all are gone.
+    /// it first checks that the log's files are in place.
     pub fn patience(&mut self) -> Duration {
         if self.verified.elapsed() >= VERIFY_EVERY {
-            match self.engine.verify() {
-                Err(flaw) if self.engine.is_abandoned() => {
-                    self.failure.set(format!("{flaw} while this member ran. {}", crate::errors::REMEDY));
-                }
-                Err(flaw) => self.index.lock().note_damage(flaw),
-                Ok(()) => {}
-            }
-            self.verified = Instant::now();
+            self.verify();
         }
         match self.last_job.elapsed() {
             _ if self.has_more() => Duration::ZERO,
@@ -162,6 +155,17 @@ impl Worker {
             }
             self.remove_some();
         }
+    }
+
+    fn verify(&mut self) {
+        // The flaw comes first, so that it isn't one of a folder that arrives in between.
+        let verified = self.engine.verify();
+        match (self.engine.expect_own_files(), verified) {
+            (Err(displaced), _) => self.failure.set(displaced.to_string()),
+            (Ok(()), Err(flaw)) => self.index.lock().note_damage(flaw),
+            (Ok(()), Ok(())) => {}
+        }
+        self.verified = Instant::now();
     }
 
     /// Whether there are purged entries left to remove. Always false after a failure, because the

@@ -2,22 +2,21 @@
 //! can implement.
 
 use std::{
-    fs::{self, File},
     io::{self, Write as _},
-    path::{Path, PathBuf},
     sync::Arc,
     time::SystemTime,
 };
 
 use bytes::Bytes;
+use ringfence_machine::folder::{Folder, unless_missing};
 
-use crate::failure::is_gone;
 use crate::storage::{
     backends::{LogEngine, Mark, disk::Candidate, layout, reader::salvage::Salvaged},
-    disk::directory::{create_all, give_all_to_owner, give_to_owner},
+    disk::directory::give_all_to_owner,
+    held::Held,
     pace::Pace,
-    paths::{DATA, Paths},
-    snapshots::files::{Files, RealFiles, sync_parent},
+    paths::{DATA, EVIDENCE, MEMBER, Paths},
+    snapshots::files::{Files, RealFiles},
     stored_file::StoredFile,
 };
 
@@ -26,6 +25,7 @@ pub type Remains = (Vec<String>, Vec<(Mark, Bytes)>);
 
 /// The file in an evidence folder that says what the member found.
 const NOTE: &str = "finding.txt";
+const MEMBER_DRAFT: &str = ".member.new";
 
 /// A member's log and snapshots.
 pub type Stores = (Arc<dyn LogEngine>, Arc<dyn Files>);
@@ -56,7 +56,7 @@ pub trait Home: Send + Sync + 'static {
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains>;
 
     /// Creates an empty log, and the place for snapshots.
-    fn create(&self) -> io::Result<Stores>;
+    fn create(self: Arc<Self>) -> io::Result<Stores>;
 }
 
 /// Returns a name for a new folder in `.damaged`. Names sort by time.
@@ -66,98 +66,74 @@ pub fn folder_name(time: SystemTime, taken: &[String]) -> String {
     names.find(|name| !taken.contains(name)).unwrap_or_default()
 }
 
-impl Home for Paths {
+impl Home for Held {
     fn paths(&self) -> Paths {
-        self.clone()
+        self.paths.clone()
     }
 
     fn read_member_file(&self) -> io::Result<Option<Vec<u8>>> {
-        unless_missing(StoredFile::contents(&self.member(), &Pace::full()))
+        let Some(file) = unless_missing(self.root.read(MEMBER))? else { return Ok(None) };
+        StoredFile::of(file, &Pace::full()).whole().map(Some)
     }
 
     fn write_member_file(&self, bytes: Option<&[u8]>) -> io::Result<()> {
-        let path = self.member();
         if let Some(bytes) = bytes {
-            let draft = path.with_extension("new");
-            write_new(&draft, bytes)?;
-            fs::rename(draft, &path)?;
+            write_new(&self.root, MEMBER_DRAFT, bytes)?;
+            self.root.rename(MEMBER_DRAFT, MEMBER)?;
         } else {
-            unless_missing(fs::remove_file(&path))?;
+            self.root.remove(MEMBER)?;
         }
-        sync_parent(&path)
+        self.root.sync()
     }
 
     fn evidence(&self) -> io::Result<Option<Vec<String>>> {
-        unless_missing(names_in(&self.damaged()))
+        self.root.folder(EVIDENCE)?.map(|folder| folder.names()).transpose()
     }
 
     fn begin_evidence(&self, folder: &str, note: &str) -> io::Result<()> {
-        let place = make_folder(self, folder)?;
-        write_new(&place.join(NOTE), format!("{note}\n").as_bytes())?;
-        File::open(place)?.sync_all()
+        self.expect_in_place()?;
+        let place = self.root.make_folder(EVIDENCE)?.make_folder(folder)?;
+        write_new(&place, NOTE, format!("{note}\n").as_bytes())?;
+        place.sync()
     }
 
     fn is_movable(&self) -> io::Result<bool> {
-        layout::is_movable(self, &[&self.linkable()[..], &[self.damaged()]].concat())
+        layout::is_movable(&self.paths, &[&self.paths.linkable()[..], &[self.paths.damaged()]].concat())
     }
 
     fn move_aside(&self, folder: &str) -> io::Result<()> {
-        let place = make_folder(self, folder)?;
+        self.expect_in_place()?;
+        let place = self.root.make_folder(EVIDENCE)?.make_folder(folder)?;
         for name in DATA {
-            let (from, to) = (self.directory.join(name), place.join(name));
-            if !layout::exists(&from)? {
+            if !self.root.has(name)? {
                 continue;
             }
-            if layout::exists(&to)? {
-                let what = format!("{} must move to {}, which exists already", from.display(), to.display());
+            if place.has(name)? {
+                let what = format!("{name} must move to {}, where it exists already", place.path().display());
                 return Err(io::Error::other(what));
             }
-            fs::rename(from, to)?;
+            self.root.move_into(name, &place)?;
         }
-        File::open(place)?.sync_all()?;
-        File::open(&self.directory)?.sync_all()
+        place.sync()?;
+        self.root.sync()
     }
 
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains> {
-        let log = unless_missing(Salvaged::read_marks(self))?.unwrap_or_default();
+        let log = unless_missing(Salvaged::read_marks(&self.paths))?.unwrap_or_default();
         let found = marks.iter().filter_map(|mark| Some((*mark, log.mark(*mark)?.clone())));
-        Ok((unless_missing(names_in(&self.snapshots()))?.unwrap_or_default(), found.collect()))
+        Ok((self.snapshots().map_or(Ok(Vec::new()), |folder| folder.names())?, found.collect()))
     }
 
-    fn create(&self) -> io::Result<Stores> {
-        let (log, snapshots) = (Candidate::open(self)?.accept()?, RealFiles::open(&self.snapshots())?);
-        give_all_to_owner(&self.directory)?;
+    fn create(self: Arc<Self>) -> io::Result<Stores> {
+        let (log, snapshots) = (Candidate::open(&self)?.accept()?, RealFiles::open(&self)?);
+        give_all_to_owner(&self.paths.directory)?;
         Ok((Arc::new(log), Arc::new(snapshots)))
     }
 }
 
-fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if is_gone(&error) => Ok(None),
-        result => result.map(Some),
-    }
-}
-
-fn names_in(folder: &Path) -> io::Result<Vec<String>> {
-    fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-fn make_folder(paths: &Paths, folder: &str) -> io::Result<PathBuf> {
-    let place = paths.damaged().join(folder);
-    for made in [&paths.damaged(), &place] {
-        create_all(made)?;
-        give_to_owner(made)?;
-        sync_parent(made)?;
-    }
-    Ok(place)
-}
-
-fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    // A leftover file may belong to another user.
-    unless_missing(fs::remove_file(path))?;
-    let mut file = File::create_new(path)?;
+fn write_new(folder: &Folder, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let mut file = folder.create(name)?;
     file.write_all(bytes)?;
-    give_to_owner(path)?;
     file.sync_all()
 }
 

@@ -1,3 +1,5 @@
+use std::fs;
+
 use super::*;
 use crate::tests::fixtures::scratch;
 
@@ -13,7 +15,7 @@ fn a_new_folder_gets_a_name_that_is_free() {
 #[test]
 fn the_member_file_is_replaced_and_removed() {
     let directory = scratch();
-    let home = Paths::new(directory.path());
+    let home = Held::open(directory.path()).unwrap();
     for bytes in [None, Some(&b"first"[..]), Some(b"second"), None] {
         home.write_member_file(bytes).unwrap();
         assert_eq!(home.read_member_file().unwrap().as_deref(), bytes);
@@ -24,38 +26,38 @@ fn the_member_file_is_replaced_and_removed() {
 #[test]
 fn a_file_that_cant_be_read_is_not_missing() {
     let directory = scratch();
-    let home = Paths::new(directory.path());
-    std::os::unix::fs::symlink(home.damaged(), home.damaged()).unwrap();
+    let home = Held::open(directory.path()).unwrap();
+    std::os::unix::fs::symlink(home.paths.damaged(), home.paths.damaged()).unwrap();
     home.evidence().unwrap_err();
 }
 
 #[test]
 fn data_behind_a_link_is_not_movable() {
     let (directory, elsewhere) = (scratch(), scratch());
-    let home = Paths::new(directory.path());
+    let home = Held::open(directory.path()).unwrap();
     assert!(home.is_movable().unwrap());
-    std::os::unix::fs::symlink(elsewhere.path(), home.snapshots()).unwrap();
+    std::os::unix::fs::symlink(elsewhere.path(), home.paths.snapshots()).unwrap();
     assert!(!home.is_movable().unwrap());
 }
 
 #[test]
 fn the_files_move_beside_their_note_and_overwrite_nothing() {
     let directory = scratch();
-    let home = Paths::new(directory.path());
-    fs::create_dir(home.snapshots()).unwrap();
-    fs::write(home.snapshots().join("kept"), "").unwrap();
+    let home = Held::open(directory.path()).unwrap();
+    home.make_snapshots().unwrap();
+    fs::write(home.paths.snapshots().join("kept"), "").unwrap();
     assert_eq!(home.remains(&[]).unwrap(), (vec!["kept".to_owned()], Vec::new()));
-    fs::write(home.marker(), "old").unwrap();
+    fs::write(home.paths.marker(), "old").unwrap();
     assert_eq!(home.evidence().unwrap(), None);
 
     home.begin_evidence("first", "a bit has flipped").unwrap();
     home.move_aside("first").unwrap();
     assert_eq!(home.evidence().unwrap(), Some(vec!["first".to_owned()]));
-    let place = Paths::new(&home.damaged().join("first"));
+    let place = Paths::new(&home.paths.damaged().join("first"));
     assert_eq!(fs::read_to_string(place.directory.join(NOTE)).unwrap(), "a bit has flipped\n");
-    assert!(place.snapshots().join("kept").exists() && !home.snapshots().exists());
+    assert!(place.snapshots().join("kept").exists() && !home.paths.snapshots().exists());
 
-    fs::write(home.marker(), "new").unwrap();
+    fs::write(home.paths.marker(), "new").unwrap();
     home.move_aside("first").unwrap_err();
     assert_eq!(fs::read_to_string(place.marker()).unwrap(), "old");
 }

@@ -1,9 +1,9 @@
 use std::fs;
 
 use super::*;
-use crate::{storage::paths::Paths, tests::fixtures::scratch};
+use crate::{storage::held::Held, tests::fixtures::scratch};
 
-fn accepted(home: &Arc<Paths>) -> MemberFile {
+fn accepted(home: &Arc<Held>) -> MemberFile {
     let file = MemberFile::new(home.clone(), &Ok(None));
     file.accept(&pb::Identity { instance: 7, ..Default::default() });
     file
@@ -12,10 +12,10 @@ fn accepted(home: &Arc<Paths>) -> MemberFile {
 #[test]
 fn only_a_wrong_file_is_mended() {
     let directory = scratch();
-    let home = Arc::new(Paths::new(directory.path()));
+    let home = Held::open(directory.path()).unwrap();
     let file = accepted(&home);
     assert_eq!(file.mend().unwrap(), None);
-    fs::remove_file(home.member()).unwrap();
+    fs::remove_file(home.paths.member()).unwrap();
     assert!(file.mend().unwrap().is_some());
     assert_eq!(read(&*home).unwrap().unwrap().instance, 7);
 }
@@ -25,11 +25,11 @@ fn only_a_wrong_file_is_mended() {
 fn a_file_that_cant_be_updated_goes_unless_a_repair_needs_it() {
     for (step, stays) in [(Step::Done, false), (Step::Moved, true)] {
         let directory = scratch();
-        let home = Arc::new(Paths::new(directory.path()));
+        let home = Held::open(directory.path()).unwrap();
         let file = accepted(&home);
         file.note_repair(pb::Repair { step: step.into(), ..Default::default() }).unwrap();
-        fs::create_dir(home.member().with_extension("new")).unwrap();
+        fs::create_dir(home.paths.member().with_extension("new")).unwrap();
         file.change_or_remove(|file| file.voters.push(1));
-        assert_eq!(home.member().exists(), stays, "{step:?}");
+        assert_eq!(home.paths.member().exists(), stays, "{step:?}");
     }
 }

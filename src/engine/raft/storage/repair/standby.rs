@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use super::home::Stores;
 use crate::storage::{
     backends::{Flaw, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
+    held::Displaced,
     pace::Pace,
     snapshots::files::{FileWriter, Files},
 };
@@ -77,8 +78,8 @@ impl LogEngine for Standby {
         self.log().verify()
     }
 
-    fn is_abandoned(&self) -> bool {
-        self.log().is_abandoned()
+    fn expect_own_files(&self) -> Result<(), Displaced> {
+        self.log().expect_own_files()
     }
 
     fn check(&self, pace: &Pace<'_>) -> io::Result<()> {

@@ -144,7 +144,7 @@ impl Repair {
         ringfence_probes::plant!(FilesMoveBeforeNote => self.home.move_aside(&repair.folder)?);
         member_file.note_repair(repair.clone())?;
         finish_moving(&*self.home, member_file, repair)?;
-        let (log, files) = self.home.create()?;
+        let (log, files) = self.home.clone().create()?;
         log.write(&[record::mark(Mark::Identity, identity)])?;
         log.sync()?;
         self.standby.switch_to((log, files));

@@ -1,7 +1,7 @@
 use tokio::time::advance;
 
 use super::*;
-use crate::{storage::paths::Paths, tests::fixtures::scratch};
+use crate::{storage::held::Held, tests::fixtures::scratch};
 
 #[tokio::test(start_paused = true)]
 async fn news_of_a_barrier_renew_the_patience() {
@@ -9,7 +9,7 @@ async fn news_of_a_barrier_renew_the_patience() {
     let repair = Repair {
         flaw: Flaw::new(directory.path(), "it is damaged"),
         standby: Arc::default(),
-        home: Arc::new(Paths::new(directory.path())),
+        home: Held::open(directory.path()).unwrap(),
         file: pb::MemberFile::default(),
         committed: None,
         is_waiting: AtomicBool::new(true),
@@ -28,7 +28,7 @@ async fn news_of_a_barrier_renew_the_patience() {
 #[test]
 fn a_resumed_repair_notes_that_its_files_have_moved() {
     let directory = scratch();
-    let home = Arc::new(Paths::new(directory.path()));
+    let home = Held::open(directory.path()).unwrap();
     home.begin_evidence("kept", "it is damaged").unwrap();
     let repair = pb::Repair { step: Step::Moving.into(), folder: "kept".to_owned(), wall_ms: 1 };
     let file = pb::MemberFile { instance: 7, repair: Some(repair), ..Default::default() };

@@ -1,16 +1,19 @@
 //! The directory operations that snapshots need, as a trait that a simulated disk can implement.
 
 use std::{
-    fs::{self, File},
+    collections::BTreeSet,
+    fs::File,
     io::{self, Read, Write},
-    path::{Path, PathBuf},
+    path::Path,
+    sync::Arc,
 };
 
-use ringfence_machine::page_cache;
+use parking_lot::Mutex;
+use ringfence_machine::{folder::Folder, page_cache};
 
 use crate::storage::{
     backends::rules::{Rule, kept},
-    disk::directory::{create_all, give_to_owner},
+    held::Held,
     pace::Pace,
     stored_file::StoredFile,
 };
@@ -60,31 +63,41 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 /// Makes reads of a file return only what the disk has. See [`page_cache`].
 pub fn reload(path: &Path) -> io::Result<()> {
-    page_cache::reload(&File::open(path)?).map_err(|error| match error.kind() {
+    reload_open(&File::open(path)?, path)
+}
+
+fn reload_open(file: &File, path: &Path) -> io::Result<()> {
+    page_cache::reload(file).map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => io::Error::new(error.kind(), format!("{}: {error}", path.display())),
         _ => error,
     })
 }
 
-/// A directory in the real file system.
-#[derive(Debug)]
+/// The folder `snapshots` of a real data directory.
 pub struct RealFiles {
-    directory: PathBuf,
+    held: Arc<Held>,
+    /// The files that were there at first, and those written since. Any other file may be of
+    /// another history, so the member neither judges nor removes it.
+    own: Mutex<BTreeSet<String>>,
 }
 
 impl RealFiles {
-    /// Creates the directory if it doesn't exist. Its parent must exist.
-    pub fn open(directory: &Path) -> io::Result<Self> {
-        create_all(directory)?;
-        sync_parent(directory)?;
-        // An earlier process may have ended between a rename and its sync.
-        File::open(directory)?.sync_all()?;
-        Ok(Self::at(directory))
+    /// Creates the folder if it doesn't exist.
+    pub fn open(held: &Arc<Held>) -> io::Result<Self> {
+        // An earlier process may have ended between a change of a name and its sync.
+        held.make_snapshots()?.sync()?;
+        held.root.sync()?;
+        Self::at(held)
     }
 
-    /// Like [`RealFiles::open`], but changes nothing. A missing directory counts as empty.
-    pub fn at(directory: &Path) -> Self {
-        Self { directory: directory.to_owned() }
+    /// Like [`RealFiles::open`], but changes nothing. A missing folder counts as empty.
+    pub fn at(held: &Arc<Held>) -> io::Result<Self> {
+        let names = held.snapshots().map_or(Ok(Vec::new()), |folder| folder.names())?;
+        Ok(Self { held: held.clone(), own: Mutex::new(names.into_iter().collect()) })
+    }
+
+    fn folder(&self) -> io::Result<Arc<Folder>> {
+        Ok(self.held.snapshots().ok_or(rustix::io::Errno::NOENT)?)
     }
 }
 
@@ -120,56 +133,44 @@ impl FileWriter for io::BufWriter<IncrementalSync> {
 
 impl Files for RealFiles {
     fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        let entries = match fs::read_dir(&self.directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
-            listed => listed?,
-        };
-        for entry in entries {
-            // Snapshot names are UTF-8, so skip all other names.
-            names.extend(entry?.file_name().into_string().ok());
-        }
+        let mut names = self.held.snapshots().map_or(Ok(Vec::new()), |folder| folder.names())?;
+        let own = self.own.lock();
+        names.retain(|name| own.contains(name));
         Ok(names)
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
-        // Recreate the directory if it was deleted: a new snapshot makes the data complete again.
-        if fs::create_dir(&self.directory).is_ok() {
-            give_to_owner(&self.directory)?;
-            sync_parent(&self.directory)?;
-        }
-        let path = self.directory.join(name);
-        let file = File::create(&path)?;
-        give_to_owner(&path)?;
+        self.own.lock().insert(name.to_owned());
+        // If the folder was deleted, a new snapshot makes the data complete again.
+        let file = self.held.make_snapshots()?.create(name)?;
         Ok(Box::new(io::BufWriter::new(IncrementalSync { file, unsynced: 0 })))
     }
 
     fn reload(&self, name: &str) -> io::Result<()> {
-        reload(&self.directory.join(name))
+        reload_open(&self.folder()?.read(name)?, &self.held.paths.snapshots().join(name))
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let file = File::open(self.directory.join(name))?;
+        let file = self.folder()?.read(name)?;
         let length = file.metadata()?.len();
         Ok((Box::new(io::BufReader::new(file)), length))
     }
 
     fn open_stored<'a>(&self, name: &str, pace: &'a Pace<'a>) -> io::Result<Box<dyn Read + 'a>> {
-        Ok(Box::new(StoredFile::open(&self.directory.join(name), pace)?.buffered()))
+        Ok(Box::new(StoredFile::of(self.folder()?.read(name)?, pace).buffered()))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.directory.join(from), self.directory.join(to))?;
-        if !kept(Rule::SnapshotNameSynced) {
-            return Ok(());
-        }
-        File::open(&self.directory)?.sync_all()
+        let folder = self.folder()?;
+        self.own.lock().insert(to.to_owned());
+        folder.rename(from, to)?;
+        self.own.lock().remove(from);
+        if kept(Rule::SnapshotNameSynced) { folder.sync() } else { Ok(()) }
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        match fs::remove_file(self.directory.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        self.held.snapshots().map_or(Ok(()), |folder| folder.remove(name))?;
+        self.own.lock().remove(name);
+        Ok(())
     }
 }

@@ -74,7 +74,7 @@ fn torn_and_changed_files_are_refused() {
 
 fn both() -> Vec<(Arc<dyn Files>, Option<tempfile::TempDir>)> {
     let directory = tempfile::tempdir().unwrap();
-    let real = RealFiles::open(&directory.path().join("snapshots")).unwrap();
+    let real = RealFiles::open(&crate::storage::held::Held::open(directory.path()).unwrap()).unwrap();
     vec![(Arc::new(MemoryDisk::new().open()), None), (Arc::new(real), Some(directory))]
 }
 

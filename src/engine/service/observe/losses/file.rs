@@ -6,16 +6,15 @@
 //! serve, which dates an outage of all members.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, Read as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     time::SystemTime,
 };
 
 use bytes::Buf as _;
 use prost::Message as _;
-use ringfence_machine::{owners::give_to_owner, page_cache};
+use ringfence_machine::{folder::Folder, page_cache};
 use ringfence_proto::peer::LockRecords;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,6 +22,7 @@ use super::archive::{NODE_SHELF_BYTES_MAX, SHELF_BYTES_MAX};
 
 /// The name is hidden, so that restores and earlier releases accept the directory.
 pub const NAME: &str = ".lock-history";
+const DRAFT: &str = ".lock-history.new";
 const MAGIC: &[u8] = b"ringfence lock history 1\n";
 /// After this many appended bytes, the file is written anew, without the dropped holds.
 const APPENDED_BYTES_MAX: usize = 4 << 20;
@@ -84,17 +84,13 @@ pub struct Writer {
 
 impl Writer {
     /// Replaces the file. Fails if the directory doesn't exist.
-    pub fn create(directory: &Path, instance: u64, records: &LockRecords) -> io::Result<Self> {
-        let path = directory.join(NAME);
-        let draft: PathBuf = if path.exists() { path.with_extension("new") } else { path.clone() };
-        // A leftover file may have other permissions.
-        let _ = fs::remove_file(&draft);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
-        give_to_owner(&draft)?;
+    pub fn create(directory: &Folder, instance: u64, records: &LockRecords) -> io::Result<Self> {
+        let draft = if directory.has(NAME)? { DRAFT } else { NAME };
+        let mut file = directory.create_private(draft)?;
         file.write_all(&[MAGIC, &instance.to_be_bytes()].concat())?;
         write_frame(&mut file, records)?;
-        if draft != path {
-            fs::rename(draft, path)?;
+        if draft != NAME {
+            directory.rename(draft, NAME)?;
         }
         Ok(Self { file, instance, appended_bytes: 0 })
     }

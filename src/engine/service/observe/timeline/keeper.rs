@@ -4,13 +4,14 @@
 use std::{
     io,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
 
 use parking_lot::Mutex;
 use ringfence_consensus::Membership;
 use ringfence_core::SessionId;
+use ringfence_machine::folder::Folder;
 use ringfence_replica::{Stopping, blocking};
 use tokio::time::{sleep, timeout};
 
@@ -32,6 +33,8 @@ const END_PATIENCE: Duration = Duration::from_millis(500);
 pub struct Keeper {
     history: Arc<History>,
     directory: Option<PathBuf>,
+    /// The directory is held open, because another volume may be mounted on its path later.
+    folder: OnceLock<Folder>,
     writer: Mutex<Option<Writer>>,
 }
 
@@ -47,7 +50,7 @@ impl Keeper {
         let stored = directory.as_deref().and_then(file::read);
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
         history.incidents.lock().stored = stored;
-        Arc::new(Self { history: history.clone(), directory, writer: Mutex::default() })
+        Arc::new(Self { history: history.clone(), directory, folder: OnceLock::new(), writer: Mutex::default() })
     }
 
     /// Logs and saves until the server stops.
@@ -121,6 +124,11 @@ impl Keeper {
     }
 
     async fn keep_saving(self: &Arc<Self>, node: &dyn Membership) {
+        if self.directory.is_some() {
+            // The member has created a new directory by now. The first save reports any error.
+            let keeper = self.clone();
+            let _ = blocking(move || keeper.folder().map(drop)).await;
+        }
         let mut snapshot = 0;
         let mut has_failed = false;
         loop {
@@ -137,10 +145,17 @@ impl Keeper {
         }
     }
 
+    fn folder(&self) -> io::Result<Option<&Folder>> {
+        if let Some(directory) = self.directory.as_deref().filter(|_| self.folder.get().is_none()) {
+            let _ = self.folder.set(Folder::open(directory)?);
+        }
+        Ok(self.folder.get())
+    }
+
     /// Saves new incidents. If `is_due`, also saves that there were none.
     pub(crate) fn save(&self, is_due: bool) -> io::Result<()> {
         let instance = self.history.instance();
-        let Some(directory) = self.directory.as_deref().filter(|_| instance != 0) else { return Ok(()) };
+        let Some(directory) = self.folder()?.filter(|_| instance != 0) else { return Ok(()) };
         let mut slot = self.writer.lock();
         let unsaved = self.history.settled().take_unsaved();
         // After an error, the slot stays empty, and the next save writes everything.

@@ -115,8 +115,8 @@ impl Home for Handle {
         })
     }
 
-    fn create(&self) -> io::Result<Stores> {
+    fn create(self: Arc<Self>) -> io::Result<Stores> {
         self.step(|_| ())?;
-        Ok((Arc::new(self.clone()), Arc::new(self.clone())))
+        Ok((self.clone(), self))
     }
 }

@@ -1,0 +1,189 @@
+//! Holds a data directory, its `log` and its `snapshots` open.
+//!
+//! A path can come to mean another folder while the member runs: a volume is mounted late, or is
+//! unmounted, or an operator puts a copy in place. That folder may have the only copy of the data.
+//! So a member writes only through these handles, and stops once it finds another folder at one of
+//! the paths. It makes a deleted `log` or `snapshots` anew, because then its memory may have the
+//! last copy.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use ringfence_machine::folder::Folder;
+
+use super::paths::{LOG, Paths, SNAPSHOTS};
+use crate::{StartError, errors::start_error, failure::is_gone};
+
+/// A path no longer leads to the member's own data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{path}: {what} while this member ran. The member has changed nothing there. Start it again once the right data \
+     is in place", path = .path.display()
+)]
+pub struct Displaced {
+    pub path: PathBuf,
+    pub what: &'static str,
+}
+
+impl From<Displaced> for io::Error {
+    fn from(displaced: Displaced) -> Self {
+        Self::other(displaced)
+    }
+}
+
+const ANOTHER: &str = "another folder has appeared there";
+pub const GONE: &str = "it was deleted or moved";
+
+/// An open data directory. Its calls block.
+pub struct Held {
+    pub paths: Paths,
+    pub root: Folder,
+    log: Part,
+    snapshots: Part,
+}
+
+/// `log` or `snapshots`.
+struct Part {
+    name: &'static str,
+    path: PathBuf,
+    /// `None` until the folder exists.
+    folder: Mutex<Option<Arc<Folder>>>,
+}
+
+impl Held {
+    /// Opens the folders that exist. The caller must have locked the directory.
+    pub fn open(directory: &Path) -> Result<Arc<Self>, StartError> {
+        let paths = Paths::new(directory);
+        let at = |error| start_error(directory, error);
+        let root = Folder::open(directory).map_err(at)?;
+        super::backends::replacement::finish(&paths).map_err(at)?;
+        let (log, snapshots) = (Part::open(&root, LOG)?, Part::open(&root, SNAPSHOTS)?);
+        Ok(Arc::new(Self { paths, root, log, snapshots }))
+    }
+
+    /// Checks that each path still leads to its folder. A path that can't be examined counts as
+    /// unchanged, because the handle still works.
+    pub fn expect_in_place(&self) -> Result<(), Displaced> {
+        let displaced = |what| Err(Displaced { path: self.paths.directory.clone(), what });
+        match fs::metadata(&self.paths.directory) {
+            Ok(found) if !self.root.is(&found) => displaced(ANOTHER),
+            Err(error) if is_gone(&error) => displaced(GONE),
+            _ => self.log.expect_in_place().and(self.snapshots.expect_in_place()),
+        }
+    }
+
+    /// Returns `log`, unless it is missing.
+    pub fn log(&self) -> Option<Arc<Folder>> {
+        self.log.present()
+    }
+
+    /// Returns `snapshots`, unless it is missing.
+    pub fn snapshots(&self) -> Option<Arc<Folder>> {
+        self.snapshots.present()
+    }
+
+    /// Returns `log`, for new files. Creates it if it is missing.
+    pub fn make_log(&self) -> io::Result<Arc<Folder>> {
+        self.expect_in_place()?;
+        self.log.make(&self.root)
+    }
+
+    /// Like [`Held::make_log`], for `snapshots`.
+    pub fn make_snapshots(&self) -> io::Result<Arc<Folder>> {
+        self.expect_in_place()?;
+        self.snapshots.make(&self.root)
+    }
+
+    /// Holds the folder that has just replaced `log`.
+    pub fn follow_log(&self) -> io::Result<()> {
+        *self.log.folder.lock() = self.root.folder(LOG)?.map(Arc::new);
+        Ok(())
+    }
+}
+
+impl Part {
+    fn open(root: &Folder, name: &'static str) -> Result<Self, StartError> {
+        let path = root.path().join(name);
+        let folder = root.folder(name).map_err(|error| start_error(&path, error))?;
+        Ok(Self { name, path, folder: Mutex::new(folder.map(Arc::new)) })
+    }
+
+    fn expect_in_place(&self) -> Result<(), Displaced> {
+        let folder = self.folder.lock();
+        let what = match (folder.as_deref(), fs::metadata(&self.path)) {
+            (Some(folder), Ok(found)) if folder.is(&found) => return Ok(()),
+            (_, Ok(_)) => ANOTHER,
+            // The data is whole on a volume that was unmounted.
+            (Some(folder), Err(error)) if is_gone(&error) && self.path.is_symlink() && !folder.is_deleted() => {
+                "its link has lost its target"
+            }
+            (_, Err(_)) => return Ok(()),
+        };
+        Err(Displaced { path: self.path.clone(), what })
+    }
+
+    fn is_missing(&self) -> bool {
+        fs::metadata(&self.path).is_err_and(|error| is_gone(&error))
+    }
+
+    fn present(&self) -> Option<Arc<Folder>> {
+        self.folder.lock().clone().filter(|_| !self.is_missing())
+    }
+
+    fn make(&self, root: &Folder) -> io::Result<Arc<Folder>> {
+        let mut held = self.folder.lock();
+        if let Some(folder) = held.clone().filter(|_| !self.is_missing()) {
+            return Ok(folder);
+        }
+        let create = |parent: &Folder, name| parent.create_folder(name).and_then(|made| parent.sync().map(|()| made));
+        let target = fs::read_link(&self.path).map(|target| root.path().join(target)).unwrap_or_default();
+        let folder = match target.parent().zip(target.file_name().and_then(|name| name.to_str())) {
+            Some((parent, name)) => create(&Folder::open(parent)?, name)?,
+            None => create(root, self.name)?,
+        };
+        Ok(held.insert(Arc::new(folder)).clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+    use crate::tests::fixtures::scratch;
+
+    #[test]
+    fn another_folder_at_any_path_is_noticed_and_gets_no_new_folder() {
+        for name in ["data", "data/log", "data/snapshots"] {
+            let home = scratch();
+            fs::create_dir(home.path().join("data")).unwrap();
+            let held = Held::open(&home.path().join("data")).unwrap();
+            held.make_log().and(held.make_snapshots()).unwrap();
+            let path = home.path().join(name);
+            fs::rename(&path, home.path().join("moved")).unwrap();
+            fs::create_dir(&path).unwrap();
+            assert_eq!(held.expect_in_place(), Err(Displaced { path: path.clone(), what: ANOTHER }));
+            assert!(held.make_log().is_err() && held.make_snapshots().is_err());
+            assert_eq!(fs::read_dir(path).unwrap().count(), 0);
+        }
+    }
+
+    #[test]
+    fn a_links_target_is_made_anew_only_if_it_was_deleted() {
+        let (directory, volume) = (scratch(), scratch());
+        let target = volume.path().join("log");
+        fs::create_dir(&target).unwrap();
+        symlink(&target, directory.path().join("log")).unwrap();
+        let held = Held::open(directory.path()).unwrap();
+        fs::remove_dir(&target).unwrap();
+        assert!(held.log().is_none());
+        assert!(held.make_log().unwrap().is(&fs::metadata(&target).unwrap()));
+
+        fs::rename(&target, volume.path().join("unmounted")).unwrap();
+        assert!(held.make_log().is_err() && !target.exists());
+    }
+}
