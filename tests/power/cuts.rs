@@ -41,6 +41,13 @@ fn a_power_cut_during_an_upgrade_loses_nothing() {
     }
 }
 
+#[cfg(not(feature = "broken-rules"))]
+#[test]
+fn a_power_cut_at_each_step_of_the_logs_replacement_loses_nothing() {
+    let images = ringfence_power::replacing::run(1).unwrap();
+    assert!(images > 50, "only {images} images differed");
+}
+
 /// The seeds for restores, one for each initial state of the target directory.
 const RESTORES: std::ops::Range<u64> = 0..4;
 

@@ -8,11 +8,10 @@
 //!   single write.
 //! - A file's new length may survive without the new bytes, which then read as zeros.
 //! - Creating or removing a file is durable only after an `fsync` of its directory. A rename is
-//!   atomic.
+//!   atomic, and durable only after an `fsync` of the directory that has the new name.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    ffi::OsString,
     fmt,
 };
 
@@ -163,10 +162,8 @@ impl<'a> Disk<'a> {
     }
 
     fn sync(&mut self, node: Node) {
-        if let Some(names) = self.durable.directories.get_mut(&node) {
-            for change in self.names.remove(&node).into_iter().flatten() {
-                rename(names, change);
-            }
+        for change in self.names.remove(&node).into_iter().flatten() {
+            rename(&mut self.durable, change);
         }
         if let Some(file) = self.durable.files.get_mut(&node) {
             for (_, change) in self.changes.remove(&node).into_iter().flatten() {
@@ -180,9 +177,8 @@ impl<'a> Disk<'a> {
         let mut tree = Tree { directories: self.durable.directories.clone(), files: HashMap::new() };
         let mut changed: Vec<_> = self.names.iter().collect();
         changed.sort_by_key(|(node, _)| **node);
-        for (directory, changes) in changed {
+        for (_, changes) in changed {
             let first = rng.random_range(0..=changes.len());
-            let names = tree.directories.entry(*directory).or_default();
             for (number, change) in changes.iter().enumerate() {
                 let happened = match kind.names {
                     Names::Lost => false,
@@ -191,7 +187,7 @@ impl<'a> Disk<'a> {
                     Names::Some => rng.random(),
                 };
                 if happened {
-                    rename(names, change.clone());
+                    rename(&mut tree, change.clone());
                 }
             }
         }
@@ -222,17 +218,18 @@ fn reachable(tree: &Tree) -> Vec<Node> {
     files
 }
 
-fn rename(names: &mut BTreeMap<OsString, (Node, bool)>, change: Op) {
+fn rename(tree: &mut Tree, change: Op) {
+    let directories = &mut tree.directories;
     match change {
-        Op::Made { name, node, is_directory, .. } => {
-            names.insert(name, (node, is_directory));
+        Op::Made { directory, name, node, is_directory } => {
+            directories.entry(directory).or_default().insert(name, (node, is_directory));
         }
-        Op::Renamed { from, to, node, is_directory, .. } => {
-            names.remove(&from);
-            names.insert(to, (node, is_directory));
+        Op::Renamed { source, directory, from, to, node, is_directory } => {
+            directories.entry(source).or_default().remove(&from);
+            directories.entry(directory).or_default().insert(to, (node, is_directory));
         }
-        Op::Removed { name, .. } => {
-            names.remove(&name);
+        Op::Removed { directory, name } => {
+            directories.entry(directory).or_default().remove(&name);
         }
         _ => {}
     }

@@ -11,8 +11,9 @@
 //! 4. On some images it [continues the workload](work), and cuts the power a second time.
 //!
 //! A *life* is one use of a disk, from opening it to closing it. A [trial] consists of all lives
-//! and cuts that one seed generates. [Restores](restoring) and [upgrades](upgrading) are tested in
-//! the same way, and `ringfenced check` must [agree with the server](checked).
+//! and cuts that one seed generates. [Restores](restoring), [upgrades](upgrading) and
+//! [the log's replacement](replacing) are tested in the same way, and `ringfenced check` must
+//! [agree with the server](checked).
 //!
 //! To show that the test can find a loss, `cuts.rs` breaks the disk code's durability rules one at
 //! a time.
@@ -26,6 +27,7 @@ pub mod image;
 mod interpose;
 pub mod promise;
 pub mod recording;
+pub mod replacing;
 pub mod restoring;
 pub mod trial;
 pub mod upgrading;

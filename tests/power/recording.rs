@@ -37,9 +37,11 @@ pub enum Op {
         /// Whether `node` is a directory.
         is_directory: bool,
     },
-    /// An entry was renamed within its directory, replacing any entry with the new name.
+    /// An entry was renamed, replacing any entry with the new name.
     Renamed {
-        /// The parent directory.
+        /// The old parent directory.
+        source: Node,
+        /// The new parent directory.
         directory: Node,
         /// The old name.
         from: OsString,
@@ -333,14 +335,12 @@ impl Live {
 
     /// Records a rename.
     pub(crate) fn renamed(&mut self, from: Place, to: Place) {
-        let (Some((node, is_directory)), Some((directory, from)), Some((other, to))) = (from.node, from.name, to.name)
+        let (Some((node, is_directory)), Some((source, from)), Some((directory, to))) = (from.node, from.name, to.name)
         else {
             return;
         };
-        assert_eq!(directory, other, "a rename between directories isn't modelled: {from:?} to {to:?}");
-        let names = self.names.entry(directory).or_default();
-        names.remove(&from);
-        names.insert(to.clone(), (node, is_directory));
-        self.ops.push(Op::Renamed { directory, from, to, node, is_directory });
+        self.names.entry(source).or_default().remove(&from);
+        self.names.entry(directory).or_default().insert(to.clone(), (node, is_directory));
+        self.ops.push(Op::Renamed { source, directory, from, to, node, is_directory });
     }
 }

@@ -106,7 +106,7 @@ fn cut(record: &Record, image: &Path, rng: &mut SmallRng) -> Result<String> {
     Ok(format!("after operation {at} of {end}; the image has {kind}"))
 }
 
-fn replace(directory: &Path, tree: &Tree) -> Result<()> {
+pub(crate) fn replace(directory: &Path, tree: &Tree) -> Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }

@@ -121,6 +121,11 @@ impl Folder {
         self.give_to_owner(&file).map(|()| file)
     }
 
+    /// Like [`Folder::write`], but fails if the file is missing or a link.
+    pub fn overwrite(&self, name: &str) -> io::Result<File> {
+        self.open_with(name, OFlag::O_WRONLY | OFlag::O_NOFOLLOW, Mode::empty())
+    }
+
     /// Creates an empty file in place of any other with this name.
     pub fn create(&self, name: &str) -> io::Result<File> {
         self.create_with(name, SHARED)

@@ -24,6 +24,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         backends::Flaw,
+        evidence::TIMES_FREE,
         growth::share_of,
         pace::Pace,
         repair::{
@@ -40,8 +41,6 @@ const EVIDENCE_EVERY: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A dying disk gives ever more findings, so only this many a day get a folder in `.damaged`.
 const FOLDERS_A_DAY_MAX: usize = 3;
-/// A damaged log is kept only if this many such logs would fit beside the reserve.
-const KEPT_LOGS_FIT: u64 = 4;
 
 /// Starts the tasks, which run until the node stops.
 pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
@@ -145,7 +144,7 @@ impl Scrubber {
 
     /// Counts a finding, raises the alarm, and returns the folder for the evidence, if there is
     /// one.
-    async fn report(&self, flaws: &[Flaw]) -> Option<PathBuf> {
+    async fn report(&self, flaws: &[Flaw]) -> Option<String> {
         self.parts.file_checks.lock().findings += 1;
         let note = self.found(flaws);
         self.raise(format!("{note}. It writes them anew from memory"));
@@ -163,7 +162,7 @@ impl Scrubber {
         self.parts.admission.alarms.raise(self.parts.settings.id, alarm(AlarmKind::Damaged, message));
     }
 
-    async fn mend(&self, has_damaged_log: bool, evidence: Option<PathBuf>) -> io::Result<()> {
+    async fn mend(&self, has_damaged_log: bool, evidence: Option<String>) -> io::Result<()> {
         let Parts { raft, disk, participation, .. } = &*self.parts;
         if !participation.shares_state() && (has_damaged_log || disk.snapshots.has_damage()) {
             return Err(io::Error::other("its state differs from the majority's, and its files are the evidence"));
@@ -178,7 +177,7 @@ impl Scrubber {
         if has_damaged_log {
             // The damaged entries can't be copied, so a snapshot must take their place.
             self.reclaimer.trim().await?;
-            let fits = disk.free_space.holds(disk.log.disk_bytes().saturating_mul(KEPT_LOGS_FIT));
+            let fits = disk.free_space.holds(disk.log.disk_bytes().saturating_mul(TIMES_FREE));
             disk.log.rewrite(evidence.filter(|_| fits)).await?;
         }
         let member_file = disk.identity.member_file.clone();
@@ -218,12 +217,12 @@ impl Scrubber {
     }
 }
 
-fn begin_evidence(home: &dyn Home, note: &str) -> io::Result<Option<PathBuf>> {
+fn begin_evidence(home: &dyn Home, note: &str) -> io::Result<Option<String>> {
     let (folders, now) = (home.evidence()?.unwrap_or_default(), SystemTime::now());
     let yesterday = folder_name(now - rules::PAUSE, &[]);
     if folders.iter().filter(|folder| **folder > yesterday).count() >= FOLDERS_A_DAY_MAX {
         return Ok(None);
     }
     let folder = folder_name(now, &folders);
-    home.begin_evidence(&folder, note).map(|()| Some(home.paths().damaged().join(folder)))
+    home.begin_evidence(&folder, note).map(|()| Some(folder))
 }

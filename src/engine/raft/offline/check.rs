@@ -11,6 +11,7 @@ use std::{
 };
 
 use ringfence_core::query::Stats;
+use ringfence_machine::folder::Folder;
 use ringfence_proto::storage as pb;
 
 use crate::{
@@ -237,10 +238,9 @@ pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
 
 /// Recovers a copy of the log, and checks its marks and records.
 fn read_log(paths: &Paths, copies: &Path, report: &mut Report) -> io::Result<(Recovered, Option<pb::Identity>, Scan)> {
-    let copy = Paths::new(copies).log();
-    replacement::remove(&copy.folder)?;
+    let copy = replacement::begin(&Folder::open(copies)?)?;
     report.copied_bytes = layout::look_up(&layout::current(paths)?.db())?.map_or(0, |file| file.len());
-    let engine = recovery::in_copy(paths, &copy)?;
+    let engine = recovery::in_copy(paths, copy.path())?;
     let identity = scan::mark::<pb::Identity>(engine.log(), Mark::Identity)?;
     if let Some(identity) = &identity {
         if identity.format > disk::FORMAT {

@@ -44,7 +44,7 @@ const UNFINISHED: &str = "readdress.tmp";
 /// Returns all members that the directory knows. This call blocks.
 pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Result<Vec<Member>, StartError> {
     let (paths, at) = (Paths::new(path), |error| start_error(path, error));
-    if !layout::current(&paths).and_then(|log| layout::exists(&log.folder)).map_err(at)? {
+    if !layout::current(&paths).and_then(|log| layout::exists(&log.db())).map_err(at)? {
         return Err(at(io::Error::other("it holds no member's data")));
     }
     let _lock = disk::lock(path)?;

@@ -15,7 +15,10 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_machine::folder::Folder;
 
-use super::paths::{LOG, Paths, SNAPSHOTS};
+use super::{
+    backends::layout,
+    paths::{LOG, LOG_COPY, Paths, SNAPSHOTS},
+};
 use crate::{StartError, errors::start_error, failure::is_gone};
 
 /// A path no longer leads to the member's own data.
@@ -55,12 +58,15 @@ struct Part {
 }
 
 impl Held {
-    /// Opens the folders that exist. The caller must have locked the directory.
+    /// Opens the folders that exist, after finishing a swap that version 0.8 has left half done.
+    /// The caller must have locked the directory.
     pub fn open(directory: &Path) -> Result<Arc<Self>, StartError> {
         let paths = Paths::new(directory);
         let at = |error| start_error(directory, error);
         let root = Folder::open(directory).map_err(at)?;
-        super::backends::replacement::finish(&paths).map_err(at)?;
+        if layout::is_half_swapped(&paths).map_err(at)? {
+            root.sync().and_then(|()| root.rename(LOG_COPY, LOG)).and_then(|()| root.sync()).map_err(at)?;
+        }
         let (log, snapshots) = (Part::open(&root, LOG)?, Part::open(&root, SNAPSHOTS)?);
         Ok(Arc::new(Self { paths, root, log, snapshots }))
     }
@@ -96,12 +102,6 @@ impl Held {
     pub fn make_snapshots(&self) -> io::Result<Arc<Folder>> {
         self.expect_in_place()?;
         self.snapshots.make(&self.root)
-    }
-
-    /// Holds the folder that has just replaced `log`.
-    pub fn follow_log(&self) -> io::Result<()> {
-        *self.log.folder.lock() = self.root.folder(LOG)?.map(Arc::new);
-        Ok(())
     }
 }
 

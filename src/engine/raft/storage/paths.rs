@@ -7,10 +7,11 @@ pub const LOCK: &str = "lock";
 /// The file that exists while a backup is being restored into the directory.
 pub const RESTORING: &str = "restoring";
 pub const LOG: &str = "log";
-const LOG_COPY: &str = "log.new";
-const LOG_REPLACED: &str = "log.old";
+/// Releases up to 0.8 replaced `log` by renaming it to `log.old`, and then `log.new` to `log`.
+pub const LOG_COPY: &str = "log.new";
+pub const LOG_REPLACED: &str = "log.old";
 pub const MARKER: &str = "log.synced";
-const TAIL: &str = "log.tail";
+pub const TAIL: &str = "log.tail";
 pub const SNAPSHOTS: &str = "snapshots";
 pub const MEMBER: &str = ".member";
 pub const EVIDENCE: &str = ".damaged";
@@ -18,8 +19,20 @@ pub const EVIDENCE: &str = ".damaged";
 /// The names that belong to a member's data. Its other files are hidden, so that restores and
 /// earlier releases accept a directory that has only those.
 pub const OWN: [&str; 8] = [LOCK, RESTORING, LOG, LOG_COPY, LOG_REPLACED, MARKER, TAIL, SNAPSHOTS];
-/// The names that a repair moves aside.
-pub const DATA: [&str; 4] = [LOG, MARKER, TAIL, SNAPSHOTS];
+
+/// The folders in `log` for the steps of a [replacement](super::backends::replacement).
+pub const NEW: &str = ".new";
+pub const READY: &str = ".ready";
+/// sled's files.
+pub const DB: &str = "db";
+pub const CONF: &str = "conf";
+pub const BLOBS: &str = "blobs";
+pub const SNAP_PREFIX: &str = "snap.";
+
+/// Whether sled has made this name in a database's folder. A volume may have other files there.
+pub fn is_of_database(name: &str) -> bool {
+    [DB, CONF, BLOBS].contains(&name) || name.starts_with(SNAP_PREFIX)
+}
 
 /// The paths of one data directory.
 #[derive(Clone, Debug)]
@@ -31,6 +44,8 @@ pub struct Paths {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabasePaths {
     pub folder: PathBuf,
+    /// The files that an interrupted replacement has left in [`READY`].
+    pub moving: Vec<String>,
 }
 
 impl Paths {
@@ -47,17 +62,7 @@ impl Paths {
     }
 
     pub fn log(&self) -> DatabasePaths {
-        DatabasePaths { folder: self.directory.join(LOG) }
-    }
-
-    /// A database that is about to become the log.
-    pub fn log_copy(&self) -> DatabasePaths {
-        DatabasePaths { folder: self.directory.join(LOG_COPY) }
-    }
-
-    /// The database that a copy has just replaced.
-    pub fn log_replaced(&self) -> PathBuf {
-        self.directory.join(LOG_REPLACED)
+        DatabasePaths::at(self.directory.join(LOG))
     }
 
     pub fn marker(&self) -> PathBuf {
@@ -90,15 +95,26 @@ impl Paths {
 }
 
 impl DatabasePaths {
+    pub fn at(folder: PathBuf) -> Self {
+        Self { folder, moving: Vec::new() }
+    }
+
+    pub fn file(&self, name: &str) -> PathBuf {
+        match self.moving.iter().any(|moving| moving == name) {
+            true => self.folder.join(READY).join(name),
+            false => self.folder.join(name),
+        }
+    }
+
     pub fn db(&self) -> PathBuf {
-        self.folder.join("db")
+        self.file(DB)
     }
 
     pub fn conf(&self) -> PathBuf {
-        self.folder.join("conf")
+        self.file(CONF)
     }
 
     pub fn blobs(&self) -> PathBuf {
-        self.folder.join("blobs")
+        self.file(BLOBS)
     }
 }

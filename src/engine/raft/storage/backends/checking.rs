@@ -5,8 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Flaw, reader::replay::Replay, sled::Database, sync_marker::Marked};
-use crate::storage::{pace::Pace, paths::Paths, stored_file::StoredFile};
+use super::{Flaw, layout, reader::replay::Replay, sled::Database, sync_marker::Marked};
+use crate::storage::{
+    pace::Pace,
+    paths::{CONF, Paths, SNAP_PREFIX},
+    stored_file::StoredFile,
+};
 
 /// How often a check follows the writes that came during its last round.
 const ROUNDS_MAX: usize = 32;
@@ -32,11 +36,8 @@ pub struct Durable {
 impl Opened {
     pub fn of(paths: &Paths, database: &Database) -> io::Result<Self> {
         let (log, mut fixed) = (paths.log(), Vec::new());
-        for entry in fs::read_dir(&log.folder)? {
-            let file = entry?.path();
-            if file == log.conf() || file.file_stem().is_some_and(|stem| stem == "snap") {
-                fixed.push((file.clone(), crc32fast::hash(&fs::read(file)?)));
-            }
+        for name in layout::names(&log)?.iter().filter(|name| *name == CONF || name.starts_with(SNAP_PREFIX)) {
+            fixed.push((log.file(name), crc32fast::hash(&fs::read(log.file(name))?)));
         }
         let segment_bytes = database.segment_bytes();
         Ok(Self { segment_bytes, whole_from: database.synced_bytes().next_multiple_of(segment_bytes as u64), fixed })

@@ -13,8 +13,8 @@
 //!   database, and the marker is durable too.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs,
+    io::{self, Write as _},
     ops::Range,
     path::Path,
     sync::{
@@ -26,27 +26,22 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ringfence_machine::folder::Folder;
 
-pub use super::sled::create;
+pub use super::candidate::Candidate;
 use super::{
     Flaw, LogEngine, Mark, ReadLog, Write,
     checking::{Durable, Opened},
     layout::{self, OpenFiles},
-    recovery::{self, Recovered},
-    replacement,
-    sled::{COPY_SEGMENT_BYTES, Database, SEGMENT_BYTES, lock},
-    sync_marker::{self, Marked, SyncMarker},
+    recovery, replacement,
+    sled::{COPY_SEGMENT_BYTES, Database},
+    sync_marker::{Marked, SyncMarker},
 };
-use crate::{
-    failure::is_full,
-    storage::{
-        disk::directory::give_all_to_owner,
-        free_space::free_at,
-        held::{Displaced, GONE, Held},
-        pace::Pace,
-        paths::Paths,
-        snapshots::files::sync_parent,
-    },
+use crate::storage::{
+    evidence,
+    held::{Displaced, GONE, Held},
+    pace::Pace,
+    paths::{LOG, LOG_COPY, LOG_REPLACED, MARKER, Paths, TAIL, is_of_database},
 };
 
 /// A record up to this size is one change in the database, so writing it over another such record
@@ -58,84 +53,14 @@ const VOTE_PATIENCE: Duration = Duration::from_millis(20);
 /// How long a clean stop waits for it.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A log that can be read, but whose directory isn't accepted yet. Dropping it deletes its copy.
-pub struct Candidate {
-    held: Arc<Held>,
-    recovered: Recovered,
-    /// `None` if sled has opened the log's own files. This is dropped after the database.
-    copy: Option<Copy>,
+/// Gives a new data directory an empty log at `path`. Tests call this to get the segment sizes of
+/// older releases.
+pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
+    recovery::create(&*hold_around(path)?.make_log()?, segment_bytes)
 }
 
-struct Copy {
-    paths: Paths,
-    /// sled's lock still detects a running server if the file named `lock` was deleted.
-    _original: File,
-}
-
-impl Drop for Copy {
-    fn drop(&mut self) {
-        // If this fails, the next start deletes the copy.
-        if layout::current(&self.paths).is_ok_and(|current| current == self.paths.log()) {
-            let _ = replacement::remove(&self.paths.log_copy().folder);
-        }
-    }
-}
-
-impl Candidate {
-    /// Recovers a copy of this directory's log. Recovers the log itself if the copy doesn't fit,
-    /// and creates it if it doesn't exist.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
-    /// disk.
-    pub fn open(held: &Arc<Held>) -> io::Result<Self> {
-        let paths = &held.paths;
-        if let Some(file) = layout::look_up(&paths.log().db())? {
-            let copy = Copy { paths: paths.clone(), _original: lock(&paths.log())? };
-            replacement::remove(&paths.log_copy().folder)?;
-            if free_at(&paths.directory)? >= file.len() + 2 * SEGMENT_BYTES as u64 {
-                match recovery::in_copy(paths, &paths.log_copy()) {
-                    Err(error) if is_full(&error) => {}
-                    recovered => return Ok(Self { held: held.clone(), recovered: recovered?, copy: Some(copy) }),
-                }
-            }
-            tracing::warn!("the disk has no room for a copy of the log, so the log is recovered in place");
-        }
-        let recovered = recovery::in_place(paths)?;
-        held.follow_log()?;
-        Ok(Self { held: held.clone(), recovered, copy: None })
-    }
-
-    pub fn log(&self) -> &dyn ReadLog {
-        self.recovered.log()
-    }
-
-    /// Makes the recovered database the log. An older release's `log.tail` stays until
-    /// [`DiskEngine::remove_tail`].
-    pub fn accept(self) -> io::Result<DiskEngine> {
-        let Self { held, mut recovered, copy } = self;
-        held.expect_in_place()?;
-        let paths = held.paths.clone();
-        if let Some(marked) = recovered.first_marker {
-            sync_marker::write_durably(paths.marker(), marked)?;
-        }
-        if let Some(copy) = copy {
-            // sled looks for blobs under the copy's name.
-            let has_blobs = fs::read_dir(paths.log_copy().blobs())?.next().is_some();
-            if has_blobs || replacement::begin(&paths).is_err() {
-                drop((recovered, copy));
-                recovered = recovery::in_place(&paths)?;
-            } else {
-                replacement::finish(&paths)?;
-                held.follow_log()?;
-            }
-        }
-        let log = Log::of(&paths, recovered.database)?;
-        replacement::remove(&paths.log_replaced())?;
-        let engine = DiskEngine { log: Mutex::new(log), held, paths, bytes: AtomicU64::new(0) };
-        engine.measure();
-        Ok(engine)
-    }
+fn hold_around(log: &Path) -> io::Result<Arc<Held>> {
+    Held::open(log.parent().unwrap_or(log)).map_err(io::Error::other)
 }
 
 pub struct DiskEngine {
@@ -162,11 +87,16 @@ struct Log {
 
 impl Log {
     /// Takes a durable database that is in the log's place.
-    fn of(paths: &Paths, database: Database) -> io::Result<Self> {
+    fn of(held: &Held, database: Database) -> io::Result<Self> {
+        let marker = SyncMarker::open(&held.root, database.batch())?;
+        let found = OpenFiles::of(&held.paths).and_then(|files| Ok((files, Opened::of(&held.paths, &database)?)));
+        // Both were found by path.
+        held.expect_in_place()?;
+        let (open_files, opened) = found?;
         Ok(Self {
-            marker: SyncMarker::open(paths, database.batch())?,
-            open_files: OpenFiles::of(paths)?,
-            opened: Arc::new(Opened::of(paths, &database)?),
+            marker,
+            open_files,
+            opened: Arc::new(opened),
             position: database.synced_bytes(),
             has_vote: false,
             database,
@@ -189,7 +119,16 @@ impl DiskEngine {
     /// Opens or creates the log at `path`, which is `log` in a data directory, and accepts it
     /// without a look at the directory's other files. Fails like [`Candidate::open`].
     pub fn open(path: &Path) -> io::Result<Self> {
-        Candidate::open(&Held::open(path.parent().unwrap_or(path)).map_err(io::Error::other)?)?.accept()
+        Candidate::open(&hold_around(path)?)?.accept()
+    }
+
+    /// Takes a durable database that is in the log's place.
+    pub(super) fn of(held: Arc<Held>, database: Database) -> io::Result<Self> {
+        let log = Mutex::new(Log::of(&held, database)?);
+        [LOG_COPY, LOG_REPLACED].iter().try_for_each(|leftover| held.root.remove_all(leftover))?;
+        let engine = Self { log, paths: held.paths.clone(), held, bytes: AtomicU64::new(0) };
+        engine.measure();
+        Ok(engine)
     }
 
     /// Reads the file's size, and remembers it.
@@ -201,35 +140,58 @@ impl DiskEngine {
 
     /// Deletes an older release's `log.tail`, whose batches are in the database now.
     pub fn remove_tail(&self) -> io::Result<()> {
-        let tail = self.paths.tail();
-        if !tail.try_exists()? {
+        if !self.held.root.has(TAIL)? {
             return Ok(());
         }
-        fs::remove_file(&tail)?;
+        self.held.root.remove(TAIL)?;
         tracing::info!("the entries of log.tail have moved into the log's database");
-        sync_parent(&tail)
+        self.held.root.sync()
     }
 
-    /// Replaces the database with a copy of its records from index `first` on, which leaves the old
-    /// one as `log.old`. Fails like [`LogEngine::rewrite`].
-    fn replace(&self, log: &mut Log, first: u64, segment_bytes: usize) -> io::Result<io::Result<()>> {
+    /// Replaces the database with a copy of its records from index `first` on. Its other arguments
+    /// and its errors are those of [`LogEngine::rewrite`].
+    fn replace(
+        &self,
+        log: &mut Log,
+        first: u64,
+        segment_bytes: usize,
+        finding: Option<&str>,
+    ) -> io::Result<io::Result<()>> {
         self.expect_own_files()?;
+        let marker = fs::read(self.paths.marker()).ok();
         log.sync()?;
-        let (paths, place) = (&self.paths, self.paths.log_copy().folder);
-        let copied = replacement::remove(&place).and_then(|()| log.database.copy_to(&place, first, segment_bytes));
-        let copy = match copied.and_then(|copy| replacement::begin(paths).map(|()| copy)) {
-            Ok(copy) => copy,
-            Err(error) => return replacement::remove(&place).map(|()| Err(error)),
+        let (folder, copy) = match self.copy(log, first, segment_bytes) {
+            Ok(copied) => copied,
+            Err(error) => return self.held.log().map_or(Ok(()), |log| replacement::discard(&log)).map(|()| Err(error)),
         };
-        replacement::finish(paths)?;
-        self.held.follow_log()?;
-        // A marker that was overwritten may be too long.
-        if layout::look_up(&paths.marker())?.is_some_and(|file| file.len() > sync_marker::BYTES) {
-            fs::remove_file(paths.marker())?;
+        self.expect_own_files()?;
+        let old = replacement::open_to_free(&folder);
+        replacement::commit(&folder)?;
+        if let Some(Err(error)) = finding.map(|finding| self.keep_as_evidence(&folder, marker, finding)) {
+            tracing::warn!(%error, "the damaged log can't be kept");
         }
-        *log = Log::of(paths, copy)?;
+        replacement::finish(&folder)?;
+        let replaced = std::mem::replace(log, Log::of(&self.held, copy)?);
+        assert!(log.marker.marked.number > replaced.marker.marked.number, "the copy is the log's next batch");
+        drop(replaced);
         self.measure();
-        give_all_to_owner(&paths.directory).map(Ok)
+        replacement::free(old).map(Ok)
+    }
+
+    /// Returns the folder `log`, and the copy that awaits its commit there.
+    fn copy(&self, log: &Log, first: u64, segment_bytes: usize) -> io::Result<(Arc<Folder>, Database)> {
+        let folder = self.held.make_log()?;
+        if !replacement::is_possible(&folder)? {
+            return Err(io::Error::other("log/db or log/conf is a link or a mount point; mount or link all of log"));
+        }
+        let copy = log.database.copy_to(replacement::begin(&folder)?.path(), first, segment_bytes)?;
+        Ok((folder, copy))
+    }
+
+    fn keep_as_evidence(&self, log: &Folder, marker: Option<Vec<u8>>, finding: &str) -> io::Result<()> {
+        let place = evidence::folder(&self.held.root, finding)?;
+        evidence::keep(log, &place.make_folder(LOG)?, &is_of_database)?;
+        marker.map_or(Ok(()), |bytes| place.create(MARKER)?.write_all(&bytes))
     }
 }
 
@@ -282,15 +244,17 @@ impl LogEngine for DiskEngine {
     /// sled shortens its file only while it is being written to, so this replaces the database.
     fn shrink(&self, first: u64, room: u64) -> io::Result<()> {
         let mut log = self.log.lock();
+        // `log` may be a volume of its own.
+        let room = self.held.log().and_then(|folder| folder.free_bytes().ok()).map_or(room, |free| free.min(room));
         let fits = log.database.copy_fits(first, room.min(self.measure() / 2)).unwrap_or(false);
         // Damage needs a rewrite, which keeps the evidence.
-        if !fits || self.paths.log().folder.is_symlink() || log.open_files.verify().is_err() {
+        if !fits || log.open_files.verify().is_err() {
             return Ok(());
         }
-        if let Err(error) = self.replace(&mut log, first, COPY_SEGMENT_BYTES)? {
+        if let Err(error) = self.replace(&mut log, first, COPY_SEGMENT_BYTES, None)? {
             tracing::warn!(%error, "the log's file keeps its size, because it can't be replaced with a smaller copy");
         }
-        replacement::remove(&self.paths.log_replaced())
+        Ok(())
     }
 
     fn verify(&self) -> Result<(), Flaw> {
@@ -329,20 +293,10 @@ impl LogEngine for DiskEngine {
         durable().and(checked)
     }
 
-    fn rewrite(&self, first: u64, evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+    fn rewrite(&self, first: u64, finding: Option<&str>) -> io::Result<io::Result<()>> {
         let mut log = self.log.lock();
-        let (marker, segment_bytes) = (fs::read(self.paths.marker()), log.database.segment_bytes());
-        if let Err(error) = self.replace(&mut log, first, segment_bytes)? {
-            return Ok(Err(error));
-        }
-        drop(log);
-        if let Some(kept) = evidence.map(Paths::new) {
-            let moved = fs::rename(self.paths.log_replaced(), kept.log().folder);
-            if let Err(error) = moved.and_then(|()| marker.map_or(Ok(()), |bytes| fs::write(kept.marker(), bytes))) {
-                tracing::warn!(%error, "the damaged log can't be kept");
-            }
-        }
-        replacement::remove(&self.paths.log_replaced()).map(Ok)
+        let segment_bytes = log.database.segment_bytes();
+        self.replace(&mut log, first, segment_bytes, finding)
     }
 
     fn close(&self) {

@@ -206,7 +206,7 @@ fn a_damaged_byte_is_harmless_or_refused_without_a_change() {
             Err(error) => assert!(Flaw::of(&error, copy.path()).is_some(), "byte {at}: {error}"),
         }
         // Without room for a copy, only our own reader stands between sled and the file.
-        assert!(recovery::in_place(&Paths::new(copy.path())).is_err(), "byte {at}");
+        assert!(recovery::in_place(&Held::open(copy.path()).unwrap()).is_err(), "byte {at}");
         assert!(contents(copy.path()) == before, "byte {at}: a refusal has changed the files");
         noticed += 1;
     }
@@ -279,7 +279,7 @@ fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
 }
 
 #[test]
-fn shrinking_frees_the_purged_records_and_survives_a_crash_at_each_step() {
+fn shrinking_frees_the_purged_records_and_a_start_finishes_an_older_swap() {
     let (directory, engine) = with_small_segments();
     sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
     let mut next = 0;
@@ -295,7 +295,8 @@ fn shrinking_frees_the_purged_records_and_survives_a_crash_at_each_step() {
     assert!(engine.disk_bytes() <= 4 << 20 && records(&engine) == kept, "{}", engine.disk_bytes());
     assert_eq!(engine.verify(), Ok(()));
 
-    // Crash before, between and after the two renames, with the marker from before them.
+    // Version 0.8 has crashed before, between and after its two renames. The marker is from before
+    // them. `tests/power` cuts today's replacement at each step.
     for (renames, expected) in [(0, &all[..]), (1, kept), (2, kept)] {
         let (image, after) = (crashed(before.path()), crashed(directory.path()));
         let [log, copy, old] = ["log", "log.new", "log.old"].map(|name| image.path().join(name));
@@ -396,16 +397,18 @@ fn a_check_finds_each_harm_and_a_rewrite_mends_it() {
         .flat_map(|name| [flip_middle, delete, cut].map(|harm| (name, harm)))
     {
         let (directory, engine) = with_small_segments();
+        // Without this file, a missing database means that a person has emptied the directory.
+        fs::write(directory.path().join("lock"), "").unwrap();
         (0..200).for_each(|index| sync(&engine, &[append(index, 3000)]));
         sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
         engine.check(&Pace::full()).unwrap();
-        let (file, evidence) = (directory.path().join(name), scratch());
+        let (file, evidence) = (directory.path().join(name), directory.path().join(".damaged/finding"));
         harm(&file);
         let damaged = fs::read(&file).ok();
         assert_eq!(Flaw::of(&engine.check(&Pace::full()).unwrap_err(), Path::new("")).unwrap().file, file);
 
-        engine.rewrite(199, Some(evidence.path())).unwrap().unwrap();
-        assert!(fs::read(evidence.path().join(name)).ok() == damaged, "{name} is kept");
+        engine.rewrite(199, Some("finding")).unwrap().unwrap();
+        assert!(fs::read(evidence.join(name)).ok() == damaged, "{name} is kept");
         sync(&engine, &[append(200, 10)]);
         engine.check(&Pace::full()).unwrap();
         engine.verify().unwrap();
@@ -413,6 +416,47 @@ fn a_check_finds_each_harm_and_a_rewrite_mends_it() {
         assert_eq!(records(&reopened), [(199, record(199, 3000)), (200, record(200, 10))]);
         assert_eq!(reopened.mark(Mark::Vote).unwrap().unwrap(), "vote");
     }
+}
+
+#[test]
+fn a_log_behind_a_link_is_rewritten_there_and_its_evidence_changes_the_volume() {
+    let (directory, volume) = (scratch(), tempfile::tempdir().unwrap());
+    std::os::unix::fs::symlink(volume.path(), directory.path().join("log")).unwrap();
+    fs::write(volume.path().join("notes"), "not the member's").unwrap();
+    let engine = open(directory.path()).unwrap();
+    sync(&engine, &[append(1, 100), append(2, 100)]);
+    flip(&volume.path().join("db"), position(&volume.path().join("db"), &record(1, 100)));
+    let damaged = fs::read(volume.path().join("db")).unwrap();
+    engine.rewrite(2, Some("finding")).unwrap().unwrap();
+    assert!(fs::read(directory.path().join(".damaged/finding/log/db")).unwrap() == damaged);
+    assert!(directory.path().join("log").is_symlink() && volume.path().join("notes").exists());
+    close(directory.path(), engine);
+    assert_eq!(records(&open(directory.path()).unwrap()), [(2, record(2, 100))]);
+}
+
+#[test]
+fn a_creation_that_was_cut_off_begins_again() {
+    let directory = scratch();
+    fs::create_dir_all(directory.path().join("log/.new")).unwrap();
+    fs::write(directory.path().join("log/.new/conf"), "half").unwrap();
+    assert_eq!(open(directory.path()).unwrap().bounds().unwrap(), None);
+}
+
+#[test]
+fn only_the_first_refused_start_copies_the_log() {
+    let (directory, engine) = with_small_segments();
+    sync(&engine, &[append(1, 100), append(2, 100)]);
+    close(directory.path(), engine);
+    let (file, new) = (directory.path().join("log/db"), directory.path().join("log/.new"));
+    let at = position(&file, &record(1, 100));
+    flip(&file, at);
+    assert!(open(directory.path()).is_err());
+    // A start that made a copy would empty this folder first.
+    fs::write(new.join("witness"), "").unwrap();
+    assert_refused(directory.path(), "log/db", "damaged");
+    assert!(new.join("witness").exists());
+    flip(&file, at);
+    assert!(records(&open(directory.path()).unwrap()).len() == 2 && !new.exists());
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::{Flaw, sync_marker::Marked, tail};
 use crate::{
     failure::is_gone,
     storage::{
-        paths::{DatabasePaths, Paths},
+        paths::{CONF, DatabasePaths, LOG, LOG_COPY, LOG_REPLACED, Paths, READY, SNAP_PREFIX, is_of_database},
         snapshots::files::reload,
     },
 };
@@ -33,26 +33,41 @@ pub fn exists(file: &Path) -> io::Result<bool> {
     Ok(look_up(file)?.is_some())
 }
 
-/// Returns the database that holds the log. That is the copy, if a crash has interrupted the
-/// [replacement](super::replacement) between its two renames.
-pub fn current(paths: &Paths) -> io::Result<DatabasePaths> {
-    let is_half_replaced =
-        !exists(&paths.log().folder)? && exists(&paths.log_replaced())? && exists(&paths.log_copy().folder)?;
-    Ok(if is_half_replaced { paths.log_copy() } else { paths.log() })
+/// Whether a release up to 0.8 has ended between the two renames with which it replaced the log.
+pub fn is_half_swapped(paths: &Paths) -> io::Result<bool> {
+    let has = |name| exists(&paths.directory.join(name));
+    Ok(!has(LOG)? && has(LOG_REPLACED)? && has(LOG_COPY)?)
 }
 
-/// Whether a rename within the directory would move all of the member's data. It wouldn't move a
-/// link's target, or a volume that is mounted inside.
-pub fn is_movable(paths: &Paths, parts: &[PathBuf]) -> io::Result<bool> {
-    let device = fs::metadata(&paths.directory)?.dev();
-    for part in parts {
-        match fs::symlink_metadata(part) {
-            Ok(found) if found.is_symlink() || (found.is_dir() && found.dev() != device) => return Ok(false),
-            Err(error) if !is_gone(&error) => return Err(error),
-            _ => {}
-        }
+/// Returns the database that holds the log, wherever an interrupted
+/// [replacement](super::replacement) has left its files.
+pub fn current(paths: &Paths) -> io::Result<DatabasePaths> {
+    if is_half_swapped(paths)? {
+        return Ok(DatabasePaths::at(paths.directory.join(LOG_COPY)));
     }
-    Ok(true)
+    let folder = paths.log().folder;
+    Ok(DatabasePaths { moving: database_names(&folder.join(READY))?, folder })
+}
+
+/// Lists the names of a database's files, for [`DatabasePaths::file`].
+pub fn names(database: &DatabasePaths) -> io::Result<Vec<String>> {
+    let mut names = database.moving.clone();
+    if !names.iter().any(|name| name == CONF) {
+        names.extend(database_names(&database.folder)?.into_iter().filter(|name| !database.moving.contains(name)));
+    }
+    Ok(names)
+}
+
+fn database_names(folder: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if is_gone(&error) => return Ok(Vec::new()),
+        listed => listed?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| is_of_database(name)));
+    }
+    Ok(names)
 }
 
 /// Checks that a file exists and has at least `bytes_min` bytes. `proof` goes into the error
@@ -91,30 +106,20 @@ pub fn expect_complete(paths: &Paths, proof: Option<&str>) -> io::Result<()> {
 /// Returns the position in sled's internal log that its last recovery reached, which it keeps in
 /// the name of a file `snap.POSITION`.
 pub fn recovered_bytes(database: &DatabasePaths) -> io::Result<u64> {
-    let mut newest = 0;
-    for entry in fs::read_dir(&database.folder)? {
-        let position = |name: &str| u64::from_str_radix(name.strip_prefix("snap.")?, 16).ok();
-        newest = newest.max(entry?.file_name().to_str().and_then(position).unwrap_or(0));
-    }
-    Ok(newest)
+    let position = |name: &String| u64::from_str_radix(name.strip_prefix(SNAP_PREFIX)?, 16).ok();
+    Ok(names(database)?.iter().filter_map(position).max().unwrap_or(0))
 }
 
 /// Whether a database's folder has any of sled's files.
 fn has_files(database: &DatabasePaths) -> io::Result<bool> {
-    let is_folder = look_up(&database.folder)?.is_some_and(|found| found.is_dir());
-    Ok(exists(&database.db())? || exists(&database.conf())? || (is_folder && recovered_bytes(database)? > 0))
+    Ok(exists(&database.db())? || exists(&database.conf())? || recovered_bytes(database)? > 0)
 }
 
 /// [Reloads](reload) each of this log's files that exists.
 pub fn reload_all(paths: &Paths) -> io::Result<()> {
     reload_beside(paths)?;
-    let database = current(paths)?.folder;
-    if look_up(&database)?.is_some_and(|found| found.is_dir()) {
-        for entry in fs::read_dir(database)? {
-            reload_if_file(&entry?.path())?;
-        }
-    }
-    Ok(())
+    let database = current(paths)?;
+    names(&database)?.iter().try_for_each(|name| reload_if_file(&database.file(name)))
 }
 
 /// Reloads the log's files outside the database.

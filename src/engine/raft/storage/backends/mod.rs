@@ -16,6 +16,7 @@ use super::{held::Displaced, pace::Pace};
 use crate::failure::{is_disks_fault, is_gone};
 
 mod budget;
+mod candidate;
 pub(crate) mod checking;
 mod chunks;
 mod delayed_sync;
@@ -183,11 +184,12 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
     }
 
     /// Writes the marks and the records from index `first` on into new files. The old ones move
-    /// into the folder `evidence`, if there is one. Only the writing thread may call this method.
+    /// into the [evidence](super::evidence) of `finding`, if that is set. Only the writing thread
+    /// may call this method.
     ///
     /// # Errors
     /// The outer error leaves the engine unusable. After the inner one, it keeps its old files.
-    fn rewrite(&self, _first: u64, _evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+    fn rewrite(&self, _first: u64, _finding: Option<&str>) -> io::Result<io::Result<()>> {
         Ok(Ok(()))
     }
 

@@ -14,17 +14,23 @@ use std::{
     sync::mpsc,
 };
 
-use ringfence_machine::page_cache::{self, Uncached};
+use ringfence_machine::{
+    folder::Folder,
+    page_cache::{self, Uncached},
+};
 
 use super::{
     Flaw, ReadLog, layout,
     reader::replay::Replay,
-    sled::{Database, segment_bytes},
+    replacement,
+    rules::{Rule, kept},
+    sled::{self, Database, SEGMENT_BYTES, segment_bytes},
     sync_marker::{self, Marked},
     tail::Tail,
 };
 use crate::storage::{
-    paths::{DatabasePaths, Paths},
+    held::Held,
+    paths::{DB, DatabasePaths, Paths},
     snapshots::files::reload,
 };
 
@@ -49,31 +55,52 @@ impl Recovered {
     }
 }
 
-/// Recovers a copy of the log at `copy`. Changes none of the log's own files.
+/// Recovers a copy of the log in the empty folder `copy`. Changes none of the log's own files.
 ///
 /// # Errors
 /// A [`Flaw`] if data that was durable is missing, or an I/O error from the disk.
-pub fn in_copy(paths: &Paths, copy: &DatabasePaths) -> io::Result<Recovered> {
+pub fn in_copy(paths: &Paths, copy: &Path) -> io::Result<Recovered> {
     layout::reload_beside(paths)?;
     layout::expect_complete(paths, None)?;
-    let original = layout::current(paths)?;
+    let (original, copy) = (layout::current(paths)?, DatabasePaths::at(copy.to_owned()));
     let segment_bytes = segment_bytes(&original)?;
     if layout::exists(&original.db())? {
-        copy_folder(&original.folder, &copy.folder)?;
-        expect_readable(paths, copy, segment_bytes)?;
+        let mut files = Vec::new();
+        for name in layout::names(&original)? {
+            copy_tree(&original.file(&name), &copy.file(&name), &mut files)?;
+        }
+        expect_readable(paths, &copy, segment_bytes)?;
+        // sled syncs only the files that it writes. A damaged copy needn't reach the disk at all.
+        files.iter().try_for_each(File::sync_all)?;
     }
-    recover(paths, copy)
+    recover(paths, &copy, None)
+}
+
+/// Checks the log's own files without sled, and writes nothing. Fails like [`in_copy`].
+pub fn expect_sound(paths: &Paths) -> io::Result<()> {
+    layout::reload_all(paths)?;
+    layout::expect_complete(paths, None)?;
+    let log = layout::current(paths)?;
+    if layout::exists(&log.db())? { expect_readable(paths, &log, segment_bytes(&log)?) } else { Ok(()) }
 }
 
 /// Recovers the log's own files, or creates them. Fails like [`in_copy`].
-pub fn in_place(paths: &Paths) -> io::Result<Recovered> {
-    layout::reload_all(paths)?;
-    layout::expect_complete(paths, None)?;
-    let log = paths.log();
-    if layout::exists(&log.db())? {
-        expect_readable(paths, &log, segment_bytes(&log)?)?;
+pub fn in_place(held: &Held) -> io::Result<Recovered> {
+    expect_sound(&held.paths)?;
+    let log = held.make_log()?;
+    replacement::finish(&log)?;
+    if kept(Rule::MadeAside) && !log.has(DB)? {
+        create(&log, SEGMENT_BYTES)?;
     }
-    recover(paths, &log)
+    held.expect_in_place()?;
+    recover(&held.paths, &held.paths.log(), Some(&held.root))
+}
+
+/// Gives an empty folder `log` its first database.
+pub(super) fn create(log: &Folder, segment_bytes: usize) -> io::Result<()> {
+    sled::create(replacement::begin(log)?.path(), segment_bytes)?;
+    replacement::commit(log)?;
+    replacement::finish(log)
 }
 
 /// For panic hooks. sled panics at some kinds of damage, and release builds can't catch a panic. So
@@ -88,7 +115,8 @@ pub fn stay_if_recovering() {
     }
 }
 
-fn recover(paths: &Paths, place: &DatabasePaths) -> io::Result<Recovered> {
+/// `directory` is set if `place` is the log itself.
+fn recover(paths: &Paths, place: &DatabasePaths, directory: Option<&Folder>) -> io::Result<Recovered> {
     let mut database = open_on_own_thread(paths, place)?;
     let (marked, tail) = (Marked::read(paths)?, Tail::open(paths, database.number)?);
     // Run these checks before writing any batch. Otherwise each refused start would raise the
@@ -97,8 +125,10 @@ fn recover(paths: &Paths, place: &DatabasePaths) -> io::Result<Recovered> {
     expect_all_batches(paths, database.batch(), tail.as_ref(), marked)?;
     let first = || marked.unwrap_or(Marked { number: 0, ..database.batch() });
     let mut first_marker = database.id.is_none().then(first);
-    if let Some(marked) = first_marker.take_if(|_| *place == paths.log()) {
-        sync_marker::write_durably(paths.marker(), marked)?;
+    if let Some(directory) = directory
+        && let Some(marked) = first_marker.take()
+    {
+        sync_marker::write_durably(directory, marked)?;
     }
     if let Some(tail) = tail {
         database.replay(tail.writes(), tail.last)?;
@@ -175,24 +205,22 @@ fn expect_all_batches(
     Ok(())
 }
 
-/// Copies a database's folder as the disk has it. The copy keeps the permissions, except that its
-/// owner can always use it.
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies a file or a folder as the disk has it, and adds the new files to `unsynced`. The copy
+/// keeps the permissions, except that its owner can always use it.
+fn copy_tree(from: &Path, to: &Path, unsynced: &mut Vec<File>) -> io::Result<()> {
     let found = fs::metadata(from)?;
     let permissions = |added: u32| Permissions::from_mode(found.permissions().mode() | added);
     // A file system without permissions may refuse to set them.
     if !found.is_dir() {
         let mut copy = File::create(to)?;
         let _ = copy.set_permissions(permissions(0o600));
-        return copy_file(from, &mut copy);
+        return copy_file(from, &mut copy).map(|()| unsynced.push(copy));
     }
     fs::create_dir(to)?;
     let _ = fs::set_permissions(to, permissions(0o700));
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        if name != "lost+found" {
-            copy_folder(&from.join(&name), &to.join(&name))?;
-        }
+        copy_tree(&from.join(&name), &to.join(&name), unsynced)?;
     }
     Ok(())
 }
@@ -209,8 +237,7 @@ fn copy_file(from: &Path, to: &mut File) -> io::Result<()> {
             to.write_all(&buffer[..read])?;
         }
     }
-    // sled syncs only the files that it writes.
-    to.sync_all()
+    Ok(())
 }
 
 /// Copies a file for as long as direct reads work. Returns the number of bytes copied.

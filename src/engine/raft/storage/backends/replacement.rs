@@ -1,59 +1,87 @@
-//! Replaces the log's database with a durable copy.
+//! Gives the log another database. A start, a repair and a full member all do it this way.
 //!
-//! The log is renamed to `log.old`, and then the copy to `log`. If a crash comes between the two,
-//! the next start finishes the replacement. Not every file system can exchange two names at once.
+//! The folder `log` is never renamed, so it may be a link or a mount point.
+//!
+//! 1. [`begin`] makes the folder `log/.new`, in which the caller builds a durable database.
+//! 2. [`commit`] renames that folder to `log/.ready`. From then on it is the log.
+//! 3. [`finish`] deletes the old `snap.*` and `blobs`, and moves the new files up.
+//!
+//! A start repeats step 3 after a crash. `conf` moves first, and only after the deletions. So while
+//! `.ready` has a `conf`, each file in `log` is an old one, and afterwards only `db` may be.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::MetadataExt,
-    path::Path,
-};
+use std::{fs::File, io, os::unix::fs::MetadataExt as _};
 
-use super::layout;
-use crate::storage::{
-    disk::directory::give_all_to_owner,
-    paths::{DatabasePaths, Paths},
-    snapshots::files::sync_parent,
-};
+use ringfence_machine::folder::Folder;
 
-/// Takes the first step. The log stays as it was if this fails.
-pub fn begin(paths: &Paths) -> io::Result<()> {
-    let log = paths.log();
-    if !layout::is_movable(paths, &[log.folder.clone(), log.db(), log.conf()])? {
-        return Err(io::Error::other("it is on another volume, or behind a link"));
-    }
-    give_all_to_owner(&paths.directory)?;
-    remove(&paths.log_replaced())?;
-    match fs::rename(&log.folder, paths.log_replaced()) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir(paths.log_replaced()),
-        renamed => renamed,
-    }
+use crate::storage::paths::{CONF, DB, NEW, READY, is_of_database};
+
+/// Returns an empty folder for the new database.
+pub fn begin(log: &Folder) -> io::Result<Folder> {
+    discard(log)?;
+    log.folder(NEW)?.map_or_else(|| log.create_folder(NEW), Ok)
 }
 
-/// Takes the second step, if it is due.
-pub fn finish(paths: &Paths) -> io::Result<()> {
-    let (log, current) = (paths.log(), layout::current(paths)?);
-    if current != log {
-        sync_parent(&log.folder)?;
-        fs::rename(current.folder, &log.folder)?;
-        sync_parent(&log.folder)?;
-    }
-    Ok(())
+/// Deletes a database that was never committed.
+pub fn discard(log: &Folder) -> io::Result<()> {
+    let Some(new) = log.folder(NEW)? else { return Ok(()) };
+    let file = open_to_free(&new);
+    log.remove_all(NEW)?;
+    free(file)
 }
 
-/// Deletes a database that isn't the log: an unfinished copy, or the one that a copy has replaced.
-pub fn remove(folder: &Path) -> io::Result<()> {
-    if !layout::exists(folder)? {
-        return Ok(());
+/// Whether a rename can replace the database's files. It would replace a link, and not the link's
+/// target, and it fails on a file that is mounted by itself.
+pub fn is_possible(log: &Folder) -> io::Result<bool> {
+    Ok(!log.leads_elsewhere(DB)? && !log.leads_elsewhere(CONF)?)
+}
+
+/// Makes the new database the log. After an error, either of the two may be the log.
+pub fn commit(log: &Folder) -> io::Result<()> {
+    let new = log.folder(NEW)?.ok_or(io::ErrorKind::NotFound)?;
+    let names = new.names()?;
+    // sled works by path, so it may have built the database in a folder that stood there meanwhile.
+    if ![DB, CONF].iter().all(|needed| names.iter().any(|name| name == needed)) {
+        return Err(io::Error::other(format!("{} lacks the new database", new.path().display())));
     }
-    // The names that make it needless must be durable first.
-    sync_parent(folder)?;
-    let file = File::options().write(true).open(DatabasePaths { folder: folder.to_owned() }.db());
-    fs::remove_dir_all(folder)?;
+    for name in names.iter().filter(|name| is_of_database(name)) {
+        new.give_to_owner(&new.read(name)?)?;
+    }
+    finish(log)?;
+    new.sync()?;
+    log.rename(NEW, READY)?;
+    log.sync()
+}
+
+/// Moves a committed database into place, if there is one.
+pub fn finish(log: &Folder) -> io::Result<()> {
+    let Some(ready) = log.folder(READY)? else { return Ok(()) };
+    let sync_both = || log.sync().and_then(|()| ready.sync());
+    // An earlier process may have ended before its sync.
+    sync_both()?;
+    if ready.has(CONF)? {
+        for old in log.names()?.iter().filter(|name| is_of_database(name) && ![DB, CONF].contains(&name.as_str())) {
+            log.remove_all(old)?;
+        }
+        log.sync()?;
+        ready.move_into(CONF, log)?;
+        sync_both()?;
+    }
+    for new in ready.names()?.iter().filter(|name| is_of_database(name)) {
+        ready.move_into(new, log)?;
+    }
+    sync_both()?;
+    log.remove_all(READY)
+}
+
+/// Opens a database's file for [`free`].
+pub fn open_to_free(folder: &Folder) -> Option<File> {
+    folder.overwrite(DB).ok()
+}
+
+/// Frees the space of a file that has lost its name. sled may keep the file open for long.
+pub fn free(file: Option<File>) -> io::Result<()> {
     match file {
-        // sled may keep the file open for long, and with it the space.
-        Ok(file) if file.metadata()?.nlink() == 0 => file.set_len(0),
+        Some(file) if file.metadata()?.nlink() == 0 => file.set_len(0),
         _ => Ok(()),
     }
 }

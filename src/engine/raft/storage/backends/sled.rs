@@ -5,9 +5,9 @@
 //! that. It also breaks rules on purpose (see [`super::rules`]), to prove that it detects the data
 //! loss.
 //!
-//! 1. *Create the database under a temporary name.* Then flush its trees, sync its files and
-//!    directories, rename it, and sync the parent directory. sled never syncs its `conf` file, so a
-//!    power cut during creation could otherwise leave a database that can't be opened.
+//! 1. *Create the database in a temporary folder.* Then flush its trees, sync its files and
+//!    directories, and [move it into place](super::replacement). sled never syncs its `conf` file,
+//!    so a power cut during creation could otherwise leave a database that can't be opened.
 //! 2. *Delete `snap.*.generating` before each open*, because sled can't open a database that
 //!    contains such a half-written file. After each open, repeat the syncs from rule 1, because
 //!    sled writes during recovery.
@@ -114,10 +114,10 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens or creates the database in this directory, and reads all its contents. The parent
-    /// directory must exist. Call [`Database::prepare`] before the first write.
+    /// Opens or creates the database in this directory, and reads all its contents. Only one that
+    /// [`create`] has made follows rule 1. Call [`Database::prepare`] before the first write.
     ///
-    /// The directory may be renamed afterwards, because sled then only uses its open file.
+    /// The files may be moved afterwards, because sled then only uses its open file.
     ///
     /// # Errors
     /// If the directory can't be used, or sled finds damage.
@@ -125,9 +125,6 @@ impl Database {
     /// # Panics
     /// sled panics at some kinds of damage.
     pub fn open(path: &Path) -> io::Result<Self> {
-        if kept(Rule::MadeAside) && !exists(path)? {
-            create(path, SEGMENT_BYTES)?;
-        }
         if kept(Rule::LeftoversDeleted) && exists(path)? {
             remove_half_written(path)?;
         }
@@ -209,10 +206,9 @@ impl Database {
         Ok(bytes <= bytes_max)
     }
 
-    /// Creates a durable database at `path`, with the marks and the records from index `first` on.
-    /// The copy counts as this log's next batch, so the present sync marker fits both databases.
+    /// Creates a durable database in an empty folder, with the marks and the records from index
+    /// `first` on. The copy counts as this log's next batch, so the present sync marker fits both.
     pub fn copy_to(&self, path: &Path, first: u64, segment_bytes: usize) -> io::Result<Self> {
-        fs::create_dir(path)?;
         config(path, segment_bytes).open()?.flush()?;
         let mut copy = Self::open(path)?;
         copy.id = self.id;
@@ -505,22 +501,15 @@ fn config(path: &Path, segment_bytes: usize) -> sled::Config {
         .flush_every_ms(if kept(Rule::NoFlusher) { None } else { Some(1) })
 }
 
-/// Creates an empty database, following rule 1. Tests call this function to create databases with
-/// the segment sizes of older releases.
+/// Creates an empty, durable database in a temporary folder (rule 1).
 pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
-    let other = path.with_extension("new");
-    if exists(&other)? {
-        fs::remove_dir_all(&other)?;
-    }
     {
-        let db = config(&other, segment_bytes).open()?;
+        let db = config(path, segment_bytes).open()?;
         db.open_tree("log")?;
         db.open_tree("marks")?;
         db.flush()?;
     }
-    sync_all(&other)?;
-    fs::rename(&other, path)?;
-    sync_parent(path)
+    sync_all(path)
 }
 
 /// Rules 1 and 2: syncs everything that sled created.
@@ -546,7 +535,7 @@ fn remove_half_written(path: &Path) -> io::Result<()> {
 }
 
 fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
-    let segment_bytes = segment_bytes(&DatabasePaths { folder: path.to_owned() })?;
+    let segment_bytes = segment_bytes(&DatabasePaths::at(path.to_owned()))?;
     until_unlocked(|| match config(path, segment_bytes).open() {
         Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
             Err(io::Error::new(io::ErrorKind::WouldBlock, error))

@@ -164,14 +164,11 @@ fn a_database_without_its_segment_size_is_refused() {
 }
 
 #[test]
-fn leftovers_of_an_interrupted_open_or_creation_do_no_harm() {
+fn leftovers_of_an_interrupted_open_do_no_harm() {
     let directory = tempfile::tempdir().unwrap();
     append(&mut open(directory.path()), 1, 10);
     std::fs::write(directory.path().join("log/snap.0000000000000000.generating"), b"half").unwrap();
-    std::fs::create_dir(directory.path().join("other.new")).unwrap();
-    std::fs::write(directory.path().join("other.new/conf"), b"half").unwrap();
     assert_eq!(open(directory.path()).bounds().unwrap(), Some((1, 1)));
-    assert_eq!(Database::open(&directory.path().join("other")).unwrap().bounds().unwrap(), None);
 }
 
 /// After a damaged record, sled silently skips the rest of that segment but keeps all later

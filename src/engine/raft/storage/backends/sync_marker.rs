@@ -14,16 +14,17 @@ use std::{
     fs::{self, File},
     io,
     os::unix::fs::FileExt,
-    path::PathBuf,
 };
 
+use ringfence_machine::folder::Folder;
+
 use super::delayed_sync::DelayedSync;
-use crate::storage::{paths::Paths, snapshots::files::sync_parent};
+use crate::storage::paths::{MARKER, Paths};
 
 /// The size of a stamp, which is a number followed by its checksum.
 pub const STAMP_BYTES: usize = 12;
 /// The size of the file.
-pub const BYTES: u64 = 3 * STAMP_BYTES as u64;
+const BYTES: u64 = 3 * STAMP_BYTES as u64;
 
 /// The contents of a marker. On disk, each of the three fields is stored with its own checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,8 +72,8 @@ pub struct SyncMarker {
 impl SyncMarker {
     /// Opens or creates a directory's marker, with these contents. They are durable when this
     /// returns.
-    pub fn open(paths: &Paths, marked: Marked) -> io::Result<Self> {
-        let file = write_durably(paths.marker(), marked)?;
+    pub fn open(directory: &Folder, marked: Marked) -> io::Result<Self> {
+        let file = write_durably(directory, marked)?;
         Ok(Self { delayed_sync: DelayedSync::start(file.try_clone()?)?, file, marked })
     }
 
@@ -92,11 +93,15 @@ impl SyncMarker {
 }
 
 /// Writes a marker, and makes the file and its directory entry durable.
-pub fn write_durably(path: PathBuf, marked: Marked) -> io::Result<File> {
-    let file = File::options().create(true).truncate(false).write(true).open(&path)?;
+pub fn write_durably(directory: &Folder, marked: Marked) -> io::Result<File> {
+    let file = directory.write(MARKER)?;
     file.write_all_at(marked.encode().as_flattened(), 0)?;
+    // A marker that was overwritten may be too long.
+    if file.metadata()?.len() > BYTES {
+        file.set_len(BYTES)?;
+    }
     file.sync_all()?;
-    sync_parent(&path).map(|()| file)
+    directory.sync().map(|()| file)
 }
 
 /// Encodes a number with a salted checksum. The salt ensures that stale bytes, left at the same

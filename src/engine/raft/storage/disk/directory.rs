@@ -76,7 +76,7 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
             // Under systemd, the parent directory may be readable only by root. Sync the whole file
             // system instead. That may take long, so do it only if the log doesn't exist yet.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                if !Paths::new(path).log().folder.exists() {
+                if !Paths::new(path).marker().exists() {
                     #[cfg(target_os = "linux")]
                     rustix::fs::syncfs(File::open(path)?)?;
                     #[cfg(not(target_os = "linux"))]

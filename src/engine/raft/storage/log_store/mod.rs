@@ -10,7 +10,6 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -191,9 +190,9 @@ impl LogStore {
         self.shared.index.lock().damage.clone()
     }
 
-    /// Writes the unpurged entries into new files, and moves the old ones into `evidence`. Other
-    /// writes wait meanwhile.
-    pub async fn rewrite(&self, evidence: Option<PathBuf>) -> io::Result<()> {
+    /// Writes the unpurged entries into new files, and moves the old ones into the folder
+    /// `evidence` in `.damaged`. Other writes wait meanwhile.
+    pub async fn rewrite(&self, evidence: Option<String>) -> io::Result<()> {
         self.submit(|done| Job::Rewrite { evidence, done }).await
     }
 

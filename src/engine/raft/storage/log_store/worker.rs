@@ -7,7 +7,6 @@
 use std::{
     io,
     ops::Range,
-    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -47,8 +46,9 @@ pub enum Job {
     /// Shrinks the log's file after this batch, if `room` free bytes are enough for that. `done` is
     /// notified just before the shrinking begins.
     Shrink { room: u64, done: Done },
-    /// Writes the log's files anew after this batch, and moves the old ones into `evidence`.
-    Rewrite { evidence: Option<PathBuf>, done: Done },
+    /// Writes the log's files anew after this batch, and moves the old ones into the folder
+    /// `evidence` in `.damaged`.
+    Rewrite { evidence: Option<String>, done: Done },
 }
 
 /// A caller that waits for a batch to become durable.
@@ -64,7 +64,7 @@ pub struct Batch {
     pub last: Option<u64>,
     /// The `room` of a [`Job::Shrink`].
     shrinks_within: Option<u64>,
-    rewrite: Option<(Option<PathBuf>, Done)>,
+    rewrite: Option<(Option<String>, Done)>,
     begun: Instant,
 }
 
@@ -229,7 +229,7 @@ impl Worker {
         self.stall.ended();
     }
 
-    fn rewrite(&mut self, evidence: Option<PathBuf>) -> io::Result<()> {
+    fn rewrite(&mut self, evidence: Option<String>) -> io::Result<()> {
         self.stall.begun();
         let rewritten = self.engine.rewrite(self.removing.end, evidence.as_deref());
         self.stall.ended();

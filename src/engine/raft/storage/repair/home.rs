@@ -11,12 +11,16 @@ use bytes::Bytes;
 use ringfence_machine::folder::{Folder, unless_missing};
 
 use crate::storage::{
-    backends::{LogEngine, Mark, disk::Candidate, layout, reader::salvage::Salvaged},
+    backends::{LogEngine, Mark, disk::Candidate, reader::salvage::Salvaged, replacement},
     disk::directory::give_all_to_owner,
+    evidence,
     held::Held,
     pace::Pace,
-    paths::{DATA, EVIDENCE, MEMBER, Paths},
-    snapshots::files::{Files, RealFiles},
+    paths::{EVIDENCE, LOG, MARKER, MEMBER, Paths, READY, SNAPSHOTS, TAIL, is_of_database},
+    snapshots::{
+        SUFFIX,
+        files::{Files, RealFiles},
+    },
     stored_file::StoredFile,
 };
 
@@ -46,10 +50,12 @@ pub trait Home: Send + Sync + 'static {
     /// Creates a folder in `.damaged`, with a note that says why.
     fn begin_evidence(&self, folder: &str, note: &str) -> io::Result<()>;
 
-    /// Whether [`Home::move_aside`] can move all of the data.
+    /// Whether [`Home::move_aside`] can move all of the data. It can't move a single file that is
+    /// linked or mounted.
     fn is_movable(&self) -> io::Result<bool>;
 
-    /// Moves whatever is left of the log and the snapshots into a folder in `.damaged`.
+    /// Moves whatever is left of the log and the snapshots into a folder in `.damaged`. The
+    /// folders `log` and `snapshots` stay.
     fn move_aside(&self, folder: &str) -> io::Result<()>;
 
     /// Reads what it can of damaged files. It looks only for these marks.
@@ -92,30 +98,27 @@ impl Home for Held {
 
     fn begin_evidence(&self, folder: &str, note: &str) -> io::Result<()> {
         self.expect_in_place()?;
-        let place = self.root.make_folder(EVIDENCE)?.make_folder(folder)?;
+        let place = evidence::folder(&self.root, folder)?;
         write_new(&place, NOTE, format!("{note}\n").as_bytes())?;
         place.sync()
     }
 
     fn is_movable(&self) -> io::Result<bool> {
-        layout::is_movable(&self.paths, &[&self.paths.linkable()[..], &[self.paths.damaged()]].concat())
+        let is_log_movable = self.log().map_or(Ok(true), |log| replacement::is_possible(&log))?;
+        Ok(is_log_movable && !self.root.leads_elsewhere(MARKER)?)
     }
 
     fn move_aside(&self, folder: &str) -> io::Result<()> {
         self.expect_in_place()?;
-        let place = self.root.make_folder(EVIDENCE)?.make_folder(folder)?;
-        for name in DATA {
-            if !self.root.has(name)? {
-                continue;
-            }
-            if place.has(name)? {
-                let what = format!("{name} must move to {}, where it exists already", place.path().display());
-                return Err(io::Error::other(what));
-            }
-            self.root.move_into(name, &place)?;
+        let place = evidence::folder(&self.root, folder)?;
+        if let Some(log) = self.log() {
+            replacement::discard(&log)?;
+            evidence::keep(&log, &place.make_folder(LOG)?, &|name| is_of_database(name) || name == READY)?;
         }
-        place.sync()?;
-        self.root.sync()
+        if let Some(folder) = self.snapshots() {
+            evidence::keep(&folder, &place.make_folder(SNAPSHOTS)?, &|name| name.contains(SUFFIX))?;
+        }
+        evidence::keep(&self.root, &place, &|name| [MARKER, TAIL].contains(&name))
     }
 
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains> {

@@ -32,11 +32,12 @@ fn a_file_that_cant_be_read_is_not_missing() {
 }
 
 #[test]
-fn data_behind_a_link_is_not_movable() {
+fn a_folder_behind_a_link_is_movable_but_a_single_file_is_not() {
     let (directory, elsewhere) = (scratch(), scratch());
+    std::os::unix::fs::symlink(elsewhere.path(), directory.path().join("log")).unwrap();
     let home = Held::open(directory.path()).unwrap();
     assert!(home.is_movable().unwrap());
-    std::os::unix::fs::symlink(elsewhere.path(), home.paths.snapshots()).unwrap();
+    std::os::unix::fs::symlink("/dev/null", home.paths.log().db()).unwrap();
     assert!(!home.is_movable().unwrap());
 }
 
@@ -45,8 +46,8 @@ fn the_files_move_beside_their_note_and_overwrite_nothing() {
     let directory = scratch();
     let home = Held::open(directory.path()).unwrap();
     home.make_snapshots().unwrap();
-    fs::write(home.paths.snapshots().join("kept"), "").unwrap();
-    assert_eq!(home.remains(&[]).unwrap(), (vec!["kept".to_owned()], Vec::new()));
+    fs::write(home.paths.snapshots().join("kept.snapshot"), "").unwrap();
+    assert_eq!(home.remains(&[]).unwrap(), (vec!["kept.snapshot".to_owned()], Vec::new()));
     fs::write(home.paths.marker(), "old").unwrap();
     assert_eq!(home.evidence().unwrap(), None);
 
@@ -55,7 +56,7 @@ fn the_files_move_beside_their_note_and_overwrite_nothing() {
     assert_eq!(home.evidence().unwrap(), Some(vec!["first".to_owned()]));
     let place = Paths::new(&home.paths.damaged().join("first"));
     assert_eq!(fs::read_to_string(place.directory.join(NOTE)).unwrap(), "a bit has flipped\n");
-    assert!(place.snapshots().join("kept").exists() && !home.paths.snapshots().exists());
+    assert!(place.snapshots().join("kept.snapshot").exists() && home.snapshots().unwrap().names().unwrap().is_empty());
 
     fs::write(home.paths.marker(), "new").unwrap();
     home.move_aside("first").unwrap_err();

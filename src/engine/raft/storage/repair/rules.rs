@@ -27,7 +27,7 @@ pub enum Refusal {
     Quarantined,
     #[error("its cluster has no other voter")]
     NoOtherVoter,
-    #[error("a part of its data is on another volume, or behind a link")]
+    #[error("log/db, log/conf or log.synced is a link or a mount point, where only whole folders may be")]
     NotMovable,
     #[error("it has done so within a day, so its disk may be dying. To allow another repair, delete .damaged")]
     RepairedLately,

@@ -4,7 +4,6 @@
 use std::{
     io::{self, Read},
     ops::Range,
-    path::Path,
     sync::Arc,
 };
 
@@ -86,8 +85,8 @@ impl LogEngine for Standby {
         self.log().check(pace)
     }
 
-    fn rewrite(&self, first: u64, evidence: Option<&Path>) -> io::Result<io::Result<()>> {
-        self.log().rewrite(first, evidence)
+    fn rewrite(&self, first: u64, finding: Option<&str>) -> io::Result<io::Result<()>> {
+        self.log().rewrite(first, finding)
     }
 
     fn close(&self) {

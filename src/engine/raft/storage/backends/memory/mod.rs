@@ -9,7 +9,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Read},
     ops::Range,
-    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -378,7 +377,7 @@ impl LogEngine for Handle {
         self.reading(|inner| inner.rotten_from(0))?.map_or(Ok(()), |index| Err(rotten(index)))
     }
 
-    fn rewrite(&self, first: u64, _evidence: Option<&Path>) -> io::Result<io::Result<()>> {
+    fn rewrite(&self, first: u64, _finding: Option<&str>) -> io::Result<io::Result<()>> {
         if let Some(index) = self.with(|inner| inner.rotten_from(first))? {
             return Ok(Err(rotten(index)));
         }
