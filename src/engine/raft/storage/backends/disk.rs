@@ -19,7 +19,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -37,6 +37,7 @@ use super::{
     sled::{COPY_SEGMENT_BYTES, Database},
     sync_marker::{Marked, SyncMarker},
 };
+use crate::failure::is_gone;
 use crate::storage::{
     evidence,
     held::{Displaced, GONE, Held},
@@ -72,6 +73,7 @@ pub struct DiskEngine {
     paths: Paths,
     /// The file's size after the last sync. Status requests must not wait for the disk.
     bytes: AtomicU64,
+    is_in_place: AtomicBool,
 }
 
 struct Log {
@@ -126,14 +128,19 @@ impl DiskEngine {
     pub(super) fn of(held: Arc<Held>, database: Database) -> io::Result<Self> {
         let log = Mutex::new(Log::of(&held, database)?);
         [LOG_COPY, LOG_REPLACED].iter().try_for_each(|leftover| held.root.remove_all(leftover))?;
-        let engine = Self { log, paths: held.paths.clone(), held, bytes: AtomicU64::new(0) };
-        engine.measure();
+        let engine =
+            Self { log, paths: held.paths.clone(), held, bytes: AtomicU64::new(0), is_in_place: AtomicBool::new(true) };
+        engine.measure(&engine.log.lock());
         Ok(engine)
     }
 
-    /// Reads the file's size, and remembers it.
-    fn measure(&self) -> u64 {
-        let bytes = fs::metadata(self.paths.log().db()).map_or(0, |file| file.len());
+    /// Looks the database's file up, remembers its size and whether it is in place, and returns the
+    /// size. Each sync pays for this one call, so it serves both.
+    fn measure(&self, log: &Log) -> u64 {
+        let found = fs::metadata(self.paths.log().db());
+        let is_in_place = found.as_ref().map_or_else(|error| !is_gone(error), |file| log.open_files.includes(file));
+        self.is_in_place.store(is_in_place, Ordering::Relaxed);
+        let bytes = found.map_or(0, |file| file.len());
         self.bytes.store(bytes, Ordering::Relaxed);
         bytes
     }
@@ -174,7 +181,7 @@ impl DiskEngine {
         let replaced = std::mem::replace(log, Log::of(&self.held, copy)?);
         assert!(log.marker.marked.number > replaced.marker.marked.number, "the copy is the log's next batch");
         drop(replaced);
-        self.measure();
+        self.measure(log);
         replacement::free(old).map(Ok)
     }
 
@@ -217,8 +224,9 @@ impl LogEngine for DiskEngine {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.log.lock().sync()?;
-        self.measure();
+        let mut log = self.log.lock();
+        log.sync()?;
+        self.measure(&log);
         Ok(())
     }
 
@@ -236,7 +244,7 @@ impl LogEngine for DiskEngine {
         // durable with the next batch, or when the write budget forces a sync.
         if next == indexes.end {
             log.sync()?;
-            self.measure();
+            self.measure(&log);
         }
         Ok(next)
     }
@@ -246,7 +254,7 @@ impl LogEngine for DiskEngine {
         let mut log = self.log.lock();
         // `log` may be a volume of its own.
         let room = self.held.log().and_then(|folder| folder.free_bytes().ok()).map_or(room, |free| free.min(room));
-        let fits = log.database.copy_fits(first, room.min(self.measure() / 2)).unwrap_or(false);
+        let fits = log.database.copy_fits(first, room.min(self.measure(&log) / 2)).unwrap_or(false);
         // Damage needs a rewrite, which keeps the evidence.
         if !fits || log.open_files.verify().is_err() {
             return Ok(());
@@ -271,6 +279,10 @@ impl LogEngine for DiskEngine {
             return Ok(());
         };
         Err(Flaw::new(&overwritten, "it was overwritten or cut short"))
+    }
+
+    fn is_in_place(&self) -> bool {
+        self.is_in_place.load(Ordering::Relaxed)
     }
 
     fn expect_own_files(&self) -> Result<(), Displaced> {

@@ -144,6 +144,11 @@ impl OpenFiles {
         files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Whether a look-up has found one of these files.
+    pub fn includes(&self, found: &fs::Metadata) -> bool {
+        self.0.iter().any(|(_, opened)| *opened == (found.dev(), found.ino()))
+    }
+
     /// Checks that the paths still refer to the same files. If a path can't be examined, for
     /// example after a change of permissions, its file counts as unchanged, because the open handle
     /// still works.

@@ -168,6 +168,12 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether the last sync found the database's file under its name. If not, a restart wouldn't
+    /// find the writes that the sync made durable.
+    fn is_in_place(&self) -> bool {
+        true
+    }
+
     /// Checks that nothing has taken the place of the member's data, and that the whole directory
     /// wasn't emptied. Neither is damage, so the member must stop, and mend nothing.
     fn expect_own_files(&self) -> Result<(), Displaced> {

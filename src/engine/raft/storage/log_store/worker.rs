@@ -3,6 +3,10 @@
 //! The thread uses group commit: it takes all queued jobs, writes them as one batch, syncs once,
 //! and then notifies all waiters. During the sync, new jobs queue up for the next batch. The
 //! thread itself is in [`super::queue`].
+//!
+//! A member acknowledges only what a restart would find. So the worker withholds its answers to
+//! appends and votes while the database's file has lost its name, or can't be mended. It still
+//! does all other jobs, because a repair needs them.
 
 use std::{
     io,
@@ -20,7 +24,7 @@ use super::index::Index;
 use crate::{
     failure::Failure,
     storage::{
-        backends::{LogEngine, Write},
+        backends::{LogEngine, Mark, Write},
         stall::Stall,
     },
     types::Flushed,
@@ -54,7 +58,19 @@ pub enum Job {
 /// A caller that waits for a batch to become durable.
 enum Waiter {
     Append(Flushed),
+    Vote(Done),
     Other(Done),
+}
+
+impl Waiter {
+    fn answer(self, result: &io::Result<()>) {
+        let result = result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
+        match self {
+            Self::Append(flushed) => flushed.io_completed(result),
+            // Ignore a send error: the caller may have stopped waiting.
+            Self::Vote(done) | Self::Other(done) => drop(done.send(result)),
+        }
+    }
 }
 
 pub struct Batch {
@@ -82,6 +98,9 @@ pub struct Worker {
     index: Arc<Mutex<Index>>,
     /// The indexes of the purged entries that are still on the disk.
     removing: Range<u64>,
+    /// The waiters that get their answer once the log is written anew, in order. `None` while the
+    /// worker withholds nothing.
+    withheld: Option<Vec<Waiter>>,
     verified: Instant,
     last_job: Instant,
 }
@@ -89,7 +108,7 @@ pub struct Worker {
 impl Worker {
     pub fn new(engine: Arc<dyn LogEngine>, failure: Arc<Failure>, stall: Arc<Stall>, index: Arc<Mutex<Index>>) -> Self {
         let (first, now) = (index.lock().first, Instant::now());
-        Self { engine, failure, stall, index, removing: first..first, verified: now, last_job: now }
+        Self { engine, failure, stall, index, removing: first..first, withheld: None, verified: now, last_job: now }
     }
 
     /// Returns how long to wait for a job before the next call of [`Worker::begin`]. Now and then
@@ -140,12 +159,14 @@ impl Worker {
         if let (Ok(()), Some(last)) = (result, batch.last) {
             self.index.lock().cache.durable(last);
         }
+        if result.is_ok() && !self.engine.is_in_place() && self.withheld.is_none() {
+            self.verify();
+            self.withhold();
+        }
         for waiter in batch.waiters {
-            let result = result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
-            match waiter {
-                Waiter::Append(flushed) => flushed.io_completed(result),
-                // Ignore a send error: the caller may have stopped waiting.
-                Waiter::Other(done) => drop(done.send(result)),
+            match (&mut self.withheld, &waiter) {
+                (Some(withheld), Waiter::Append(_) | Waiter::Vote(_)) if result.is_ok() => withheld.push(waiter),
+                _ => waiter.answer(result),
             }
         }
         if result.is_ok() {
@@ -168,6 +189,15 @@ impl Worker {
         self.verified = Instant::now();
     }
 
+    /// Only a rewrite ends this, and only known damage leads to one.
+    fn withhold(&mut self) {
+        let has_reason = self.index.lock().damage.is_some() || self.failure.message().is_some();
+        if has_reason && self.withheld.is_none() {
+            tracing::error!("a restart wouldn't find the log, so this member acknowledges nothing until it is mended");
+            self.withheld = Some(Vec::new());
+        }
+    }
+
     /// Whether there are purged entries left to remove. Always false after a failure, because the
     /// worker then writes nothing.
     fn has_more(&self) -> bool {
@@ -185,10 +215,11 @@ impl Worker {
                 Waiter::Append(flushed)
             }
             Job::Write { write, done } => {
+                let is_vote = matches!(write, Some(Write::Mark { mark: Mark::Vote, .. }));
                 batch.writes.extend(write);
                 #[cfg(madsim)]
                 plant!(VoteBeforeSync if crate::mistakes::is_vote(&batch.writes) => return drop(done.send(Ok(()))));
-                Waiter::Other(done)
+                if is_vote { Waiter::Vote(done) } else { Waiter::Other(done) }
             }
             Job::Purge { upto, mark, done } => {
                 batch.writes.push(mark);
@@ -233,8 +264,10 @@ impl Worker {
         self.stall.begun();
         let rewritten = self.engine.rewrite(self.removing.end, evidence.as_deref());
         self.stall.ended();
-        rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))??;
+        let rewritten = rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))?;
+        rewritten.inspect_err(|_| self.withhold())?;
         self.index.lock().damage = None;
+        self.withheld.take().into_iter().flatten().for_each(|waiter| waiter.answer(&Ok(())));
         Ok(())
     }
 
@@ -257,9 +290,10 @@ mod tests {
     use crate::{
         MemoryDisk,
         storage::{
-            backends::Mark,
+            backends::disk::DiskEngine,
             log_store::queue::{Queue, run},
         },
+        tests::fixtures::scratch,
     };
 
     #[test]
@@ -276,6 +310,35 @@ mod tests {
         assert!(failure.message().is_some());
         // If a failed worker still reported work, its thread would spin.
         assert!(!worker.has_more());
+    }
+
+    #[test]
+    fn a_vote_in_a_deleted_file_is_acknowledged_only_after_the_rewrite() {
+        let directory = scratch();
+        let engine = Arc::new(DiskEngine::open(&directory.path().join("log")).unwrap());
+        std::fs::write(directory.path().join("lock"), "").unwrap();
+        let mut worker = Worker::new(engine, Arc::default(), Arc::default(), Arc::default());
+        let mut submit = |job: &dyn Fn(Done) -> Job| {
+            let (done, outcome) = tokio::sync::oneshot::channel();
+            run(&mut worker, Some(job(done)), std::iter::empty());
+            outcome
+        };
+        let vote = |done| Job::Write { write: Some(Write::Mark { mark: Mark::Vote, value: "vote".into() }), done };
+        let rewrite = |done| Job::Rewrite { evidence: None, done };
+        submit(&vote).try_recv().unwrap().unwrap();
+
+        // No rename can mend a file behind a link.
+        let file = directory.path().join("log/db");
+        std::fs::remove_file(&file).unwrap();
+        std::os::unix::fs::symlink("nowhere", &file).unwrap();
+        let mut voted = submit(&vote);
+        submit(&rewrite).try_recv().unwrap().unwrap_err();
+        assert!(voted.try_recv().is_err());
+
+        std::fs::remove_file(&file).unwrap();
+        submit(&rewrite).try_recv().unwrap().unwrap();
+        voted.try_recv().unwrap().unwrap();
+        submit(&vote).try_recv().unwrap().unwrap();
     }
 
     #[test]

@@ -77,6 +77,10 @@ impl LogEngine for Standby {
         self.log().verify()
     }
 
+    fn is_in_place(&self) -> bool {
+        self.log().is_in_place()
+    }
+
     fn expect_own_files(&self) -> Result<(), Displaced> {
         self.log().expect_own_files()
     }
