@@ -42,6 +42,11 @@ pub enum StartError {
     )]
     OtherNode { path: PathBuf, found: u64, expected: u64 },
     #[error(
+        "{path} holds sound files of another cluster than the rest of the data directory, and the member has changed \
+         none of them; mount or link the right folder there", path = .path.display()
+    )]
+    OtherHistory { path: PathBuf },
+    #[error(
         "{path} has format {found}, and this version reads up to {newest}; run the newer version",
         path = .path.display()
     )]

@@ -25,7 +25,7 @@ use crate::{
         },
         disk::{
             self, directory,
-            examination::{unsteady, until_readings_agree},
+            examination::{expect_one_instance, unsteady, until_readings_agree},
             misplaced,
             verdict::{self, Contents, Verdict},
         },
@@ -167,7 +167,9 @@ fn read_once(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
         Err(error) => Err(Flaw::of(&error, &paths.log().db()).ok_or_else(|| CheckError::of(directory, error))?),
         Ok(log) => Ok(log),
     };
-    let unreadable = if own.contains(&SNAPSHOTS) { check_snapshots(&paths, &mut report)? } else { Vec::new() };
+    let instance = log.as_ref().ok().and_then(|(_, identity, _)| identity.as_ref()).map_or(0, |found| found.instance);
+    let unreadable =
+        if own.contains(&SNAPSHOTS) { check_snapshots(&paths, instance, &mut report)? } else { Vec::new() };
     let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
     let verdict = match &log {
         Ok((_, identity, scan)) => {
@@ -261,7 +263,7 @@ fn read_log(paths: &Paths, copies: &Path, report: &mut Report) -> io::Result<(Re
 
 /// Adds the intact snapshots to the report, and returns the flaws of the damaged snapshots, oldest
 /// first.
-fn check_snapshots(paths: &Paths, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
+fn check_snapshots(paths: &Paths, instance: u64, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
     let place = paths.snapshots();
     let at = |error| CheckError::of(&place, error);
     let mut names = Vec::new();
@@ -273,7 +275,13 @@ fn check_snapshots(paths: &Paths, report: &mut Report) -> Result<Vec<Flaw>, Chec
     for name in names {
         let file = place.join(&name);
         match check_snapshot(&file, report.cluster) {
-            Ok(snapshot) => report.snapshots.push(Snapshot { name, ..snapshot }),
+            Ok((snapshot, found)) => {
+                expect_one_instance(found, instance, place.clone())?;
+                report.snapshots.push(Snapshot { name, ..snapshot });
+            }
+            Err(error) if format::is_of_other_cluster(&error) => {
+                return Err(StartError::OtherHistory { path: place }.into());
+            }
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(at(error)),
             Err(error) if error.raw_os_error().is_some() || is_disks_fault(&error) => {
                 return Err(CheckError::of(&file, error));
@@ -284,7 +292,8 @@ fn check_snapshots(paths: &Paths, report: &mut Report) -> Result<Vec<Flaw>, Chec
     Ok(damaged)
 }
 
-fn check_snapshot(file: &Path, cluster: u64) -> io::Result<Snapshot> {
+/// Also returns the instance id of the snapshot's cluster.
+fn check_snapshot(file: &Path, cluster: u64) -> io::Result<(Snapshot, u64)> {
     reload(file)?;
     let input = File::open(file)?;
     let bytes = input.metadata()?.len();
@@ -294,5 +303,5 @@ fn check_snapshot(file: &Path, cluster: u64) -> io::Result<Snapshot> {
     }
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let index = meta.last_log_id.map_or(0, |last| last.index);
-    Ok(Snapshot { name: String::new(), index, revision: stats.revision, keys: stats.keys, bytes })
+    Ok((Snapshot { name: String::new(), index, revision: stats.revision, keys: stats.keys, bytes }, state.instance()))
 }

@@ -33,6 +33,7 @@ use super::{
     Flaw, LogEngine, Mark, ReadLog, Write,
     checking::{Durable, Opened},
     layout::{self, OpenFiles},
+    reader::salvage::Salvaged,
     recovery, replacement,
     sled::{COPY_SEGMENT_BYTES, Database},
     sync_marker::{Marked, SyncMarker},
@@ -53,6 +54,7 @@ pub const ATOMIC_RECORD_BYTES: usize = super::sled::CHUNK_BYTES_MIN - super::chu
 const VOTE_PATIENCE: Duration = Duration::from_millis(20);
 /// How long a clean stop waits for it.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+const FOREIGN: &str = "a file of another log has appeared there";
 
 /// Gives a new data directory an empty log at `path`. Tests call this to get the segment sizes of
 /// older releases.
@@ -164,14 +166,14 @@ impl DiskEngine {
         segment_bytes: usize,
         finding: Option<&str>,
     ) -> io::Result<io::Result<()>> {
-        self.expect_own_files()?;
+        self.expect_own(log, true)?;
         let marker = fs::read(self.paths.marker()).ok();
         log.sync()?;
         let (folder, copy) = match self.copy(log, first, segment_bytes) {
             Ok(copied) => copied,
             Err(error) => return self.held.log().map_or(Ok(()), |log| replacement::discard(&log)).map(|()| Err(error)),
         };
-        self.expect_own_files()?;
+        self.held.expect_in_place()?;
         let old = replacement::open_to_free(&folder);
         replacement::commit(&folder)?;
         if let Some(Err(error)) = finding.map(|finding| self.keep_as_evidence(&folder, marker, finding)) {
@@ -183,6 +185,23 @@ impl DiskEngine {
         drop(replaced);
         self.measure(log);
         replacement::free(old).map(Ok)
+    }
+
+    /// See [`LogEngine::expect_own_files`]. Reading the database is slow, so it needs a suspicion.
+    fn expect_own(&self, log: &Log, reads_database: bool) -> Result<(), Displaced> {
+        self.held.expect_in_place()?;
+        let (marker, database) = (self.paths.marker(), self.paths.log().db());
+        let is_missing = |file: &Path| layout::exists(file).is_ok_and(|found| !found);
+        let is_foreign = |found: Option<Marked>| found.is_some_and(|found| found.is_foreign_to(log.database.batch()));
+        if is_missing(&self.paths.lock()) && is_missing(&database) {
+            Err(Displaced { path: database, what: GONE })
+        } else if is_foreign(Marked::read(&self.paths).ok().flatten()) {
+            Err(Displaced { path: marker, what: FOREIGN })
+        } else if reads_database && is_foreign(Salvaged::last_batch(&self.paths)) {
+            Err(Displaced { path: database, what: FOREIGN })
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the folder `log`, and the copy that awaits its commit there.
@@ -286,12 +305,9 @@ impl LogEngine for DiskEngine {
     }
 
     fn expect_own_files(&self) -> Result<(), Displaced> {
-        self.held.expect_in_place()?;
-        let is_missing = |file: &Path| layout::exists(file).is_ok_and(|found| !found);
-        if is_missing(&self.paths.lock()) && is_missing(&self.paths.log().db()) {
-            return Err(Displaced { path: self.paths.log().db(), what: GONE });
-        }
-        Ok(())
+        let log = self.log.lock();
+        let is_replaced = fs::metadata(self.paths.log().db()).is_ok_and(|found| !log.open_files.includes(&found));
+        self.expect_own(&log, is_replaced)
     }
 
     fn check(&self, pace: &Pace<'_>) -> io::Result<()> {

@@ -279,6 +279,30 @@ fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
 }
 
 #[test]
+fn another_logs_file_is_no_damage_and_no_rewrite_touches_it() {
+    let other = scratch();
+    let engine = open(other.path()).unwrap();
+    sync(&engine, &[append(1, 10)]);
+    close(other.path(), engine);
+    for name in ["log/db", "log.synced"] {
+        let directory = scratch();
+        let engine = open(directory.path()).unwrap();
+        sync(&engine, &[append(1, 10)]);
+        let file = directory.path().join(name);
+        let put_in_place = |source: &Path| {
+            fs::copy(source.join(name), directory.path().join("draft")).unwrap();
+            fs::rename(directory.path().join("draft"), &file).unwrap();
+        };
+        put_in_place(directory.path());
+        assert_eq!(engine.expect_own_files(), Ok(()), "a copy of its own file can be mended");
+        put_in_place(other.path());
+        assert_eq!(engine.expect_own_files().unwrap_err().path, file);
+        engine.rewrite(0, None).unwrap_err();
+        assert!(fs::read(file).unwrap() == fs::read(other.path().join(name)).unwrap());
+    }
+}
+
+#[test]
 fn shrinking_frees_the_purged_records_and_a_start_finishes_an_older_swap() {
     let (directory, engine) = with_small_segments();
     sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);

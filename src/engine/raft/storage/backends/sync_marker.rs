@@ -49,6 +49,11 @@ impl Marked {
         }
     }
 
+    /// Whether this batch is of another log than `own`, or one that `own` has never written.
+    pub fn is_foreign_to(self, own: Self) -> bool {
+        self.id.is_some_and(|id| Some(id) != own.id) || self.number > own.number
+    }
+
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (stamps, cut_off) = bytes.as_chunks();
         let read = |place: usize, salt: &[u8]| stamps.get(place).and_then(|stamp| read_stamp(stamp, salt));

@@ -1,6 +1,10 @@
 //! Reads a member's log and snapshots, and judges them. Changes none of their bytes.
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use ringfence_core::levels::{LEVEL_NEWEST, file_format};
 use ringfence_proto::storage as pb;
@@ -22,6 +26,7 @@ use crate::{
         snapshots::{
             Snapshots,
             files::{Files, RealFiles},
+            format,
         },
     },
 };
@@ -148,6 +153,11 @@ fn read_once(
     identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, path))?;
     let scan = Scan::of(log.reader()).map_err(in_log)?;
     let (snapshots, mut skipped) = Snapshots::open(files, settings.cluster, progress).map_err(at)?;
+    if skipped.iter().any(|(_, error)| format::is_of_other_cluster(error)) {
+        return Err(StartError::OtherHistory { path: paths.snapshots() });
+    }
+    let instance = snapshots.current().and_then(|(_, file)| file.instance()).unwrap_or(0);
+    expect_one_instance(instance, identity.as_ref().map_or(0, |identity| identity.instance), paths.snapshots())?;
     let flaw = |(name, error): &(String, io::Error)| Flaw::new(&paths.snapshots().join(name), &error.to_string());
     let unreadable: Vec<Flaw> = skipped.iter().map(flaw).collect();
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
@@ -192,6 +202,12 @@ pub(crate) fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &P
         return Err(StartError::OtherNode { path, found: found.node, expected: settings.id });
     }
     Ok(())
+}
+
+/// Checks that the files at `path` are of the same instance of the cluster as the member's others.
+/// 0 stands for an instance that isn't known yet.
+pub(crate) fn expect_one_instance(found: u64, own: u64, path: PathBuf) -> Result<(), StartError> {
+    if found == own || found == 0 || own == 0 { Ok(()) } else { Err(StartError::OtherHistory { path }) }
 }
 
 #[cfg(test)]

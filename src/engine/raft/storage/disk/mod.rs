@@ -37,7 +37,7 @@ pub(crate) mod verdict;
 
 pub use super::backends::recovery::stay_if_recovering;
 pub use examination::FORMAT;
-use examination::{Examined, Place, examine, expect_own};
+use examination::{Examined, Place, examine, expect_one_instance, expect_own};
 
 /// An open disk. Clones share it.
 #[derive(Clone)]
@@ -176,6 +176,13 @@ fn begin_repair(
     }
     let file = file.ok_or_else(|| refused(Refusal::NoMemberFile))?;
     let identity = named_by(&file);
+    // A sound log of another member doesn't fit the marker, and so looks like damage.
+    for (mark, value) in home.remains(&[Mark::Identity]).map_err(at)?.1 {
+        if let Ok(found) = record::open_mark::<pb::Identity>(mark, &value) {
+            expect_own(&found, settings, &paths.log().folder)?;
+            expect_one_instance(found.instance, identity.instance, paths.log().folder)?;
+        }
+    }
     #[cfg(madsim)]
     ringfence_probes::plant!(AnyInstanceRepairs => let identity = pb::Identity { instance: 0, ..identity });
     let repair = Repair::begin(home.clone(), file, flaw.clone()).map_err(at)?.map_err(refused)?;

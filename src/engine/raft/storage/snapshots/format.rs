@@ -72,7 +72,16 @@ pub fn read_meta(mut beginning: &[u8]) -> io::Result<SnapshotMeta> {
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if it doesn't.
 pub fn expect_cluster(found: u64, cluster: u64) -> io::Result<()> {
-    if found == cluster { Ok(()) } else { Err(damaged(&format!("it belongs to another cluster, {found:016x}"))) }
+    if found == cluster { Ok(()) } else { Err(io::Error::new(io::ErrorKind::InvalidData, OtherCluster(found))) }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("it belongs to another cluster, {0:016x}")]
+struct OtherCluster(u64);
+
+/// Whether this error is about a sound snapshot of another cluster.
+pub fn is_of_other_cluster(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<OtherCluster>())
 }
 
 /// Reads a snapshot of any cluster, and also returns that cluster's id.

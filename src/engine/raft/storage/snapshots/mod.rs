@@ -69,6 +69,13 @@ pub struct SnapshotFile {
     received: Option<Unfinished>,
 }
 
+impl SnapshotFile {
+    /// The instance id of the cluster, if the file was just read.
+    pub fn instance(&self) -> Option<u64> {
+        self.state.as_ref().map(State::instance)
+    }
+}
+
 impl Drop for SnapshotFile {
     /// A received snapshot that isn't installed has a whole state to free, and a file to remove.
     fn drop(&mut self) {

@@ -39,16 +39,28 @@ pub struct Salvaged {
 impl Salvaged {
     /// Reads the log of this directory into memory, and changes nothing.
     pub fn read(paths: &Paths) -> io::Result<Self> {
+        layout::reload_all(paths)?;
         Self { keeps_chunks: true, ..Self::default() }.filled(paths)
     }
 
     /// Reads only the marks, which takes little memory.
     pub fn read_marks(paths: &Paths) -> io::Result<Self> {
+        layout::reload_all(paths)?;
         Self::default().filled(paths)
     }
 
+    /// Returns the id and the last batch of the database that is at the log's path, if it shows
+    /// them. A running member may call this.
+    pub fn last_batch(paths: &Paths) -> Option<Marked> {
+        let log = Self::default().filled(paths).ok()?;
+        Some(Marked { number: log.number(NUMBER)?, id: log.number(ID), digest: None })
+    }
+
+    fn number(&self, key: &[u8]) -> Option<u64> {
+        self.marks.get(key)?.clone().try_get_u64().ok()
+    }
+
     fn filled(mut self, paths: &Paths) -> io::Result<Self> {
-        layout::reload_all(paths)?;
         let log = layout::current(paths)?;
         let mut file = File::open(log.db())?;
         let mut buffer = vec![0; segment_bytes(&log).unwrap_or(SEGMENT_BYTES)];
@@ -73,9 +85,8 @@ impl Salvaged {
     /// Returns the number of the last batch that was found, and of the one that the sync marker
     /// names. `None` if the marker is missing or another log's.
     pub fn batches(&self) -> Option<(u64, u64)> {
-        let number = |key| self.marks.get(key)?.clone().try_get_u64().ok();
-        let marked = self.marked.filter(|marked| marked.id == number(ID) && marked.digest.is_some())?;
-        Some((number(NUMBER)?, marked.number))
+        let marked = self.marked.filter(|marked| marked.id == self.number(ID) && marked.digest.is_some())?;
+        Some((self.number(NUMBER)?, marked.number))
     }
 
     /// The indexes above `index` of which a chunk was found, in ascending order.
