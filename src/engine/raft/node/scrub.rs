@@ -24,6 +24,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         backends::Flaw,
+        disk::Disk,
         evidence::TIMES_FREE,
         growth::share_of,
         pace::Pace,
@@ -174,14 +175,28 @@ impl Scrubber {
         if disk.snapshots.has_damage() {
             return Err(io::Error::other("the new snapshot isn't written"));
         }
+        self.clear_damaged_snapshots(evidence.clone()).await?;
         if has_damaged_log {
             // The damaged entries can't be copied, so a snapshot must take their place.
             self.reclaimer.trim().await?;
-            let fits = disk.free_space.holds(disk.log.disk_bytes().saturating_mul(TIMES_FREE));
-            disk.log.rewrite(evidence.filter(|_| fits)).await?;
+            disk.log.rewrite(evidence.filter(|_| has_room_for(disk, disk.log.disk_bytes()))).await?;
         }
         let member_file = disk.identity.member_file.clone();
         blocking(move || member_file.mend()).await?.map(drop)
+    }
+
+    async fn clear_damaged_snapshots(&self, evidence: Option<String>) -> io::Result<()> {
+        let disk = self.parts.disk.clone();
+        let clear = move || {
+            let bytes = disk.snapshots.set_aside_bytes();
+            if let Some(folder) = evidence.filter(|_| bytes > 0 && has_room_for(&disk, bytes))
+                && let Err(error) = disk.home.keep_snapshots(&folder)
+            {
+                tracing::warn!(%error, "a damaged snapshot can't be kept");
+            }
+            disk.snapshots.remove_set_aside()
+        };
+        blocking(clear).await?
     }
 
     async fn repaired(&self) {
@@ -215,6 +230,11 @@ impl Scrubber {
         );
         alarms.raise(id, alarm(AlarmKind::Repaired, message));
     }
+}
+
+/// Whether evidence of this size may stay.
+fn has_room_for(disk: &Disk, bytes: u64) -> bool {
+    disk.free_space.holds(bytes.saturating_mul(TIMES_FREE))
 }
 
 fn begin_evidence(home: &dyn Home, note: &str) -> io::Result<Option<String>> {

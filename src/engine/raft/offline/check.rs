@@ -38,8 +38,8 @@ use crate::{
 /// Advice for a directory on which a server refuses to start.
 pub const REPLACE: &str = crate::errors::REMEDY;
 /// Advice for a damaged snapshot when another snapshot is intact.
-const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and then renames this file and \
-                     writes a new one. Check the disk";
+const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and then writes a new one and \
+                     moves this file into .damaged. Check the disk";
 /// Advice for a quarantined member's directory.
 const QUARANTINE: &str = "move the directory away, and start the member with an empty one. Keep this one: it may hold \
                           acknowledged writes that the cluster has lost";

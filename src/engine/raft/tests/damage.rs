@@ -370,7 +370,14 @@ async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     nodes.push(plan.start(3).await);
     until("the follower has caught up", || value(&nodes[2], "k").is_some_and(|value| value == "new")).await;
     leader(&nodes).await;
-    let kept: Vec<PathBuf> = [1, 2].into_iter().flat_map(|id| snapshot_files(&plan, id, ".damaged")).collect();
-    assert!(!kept.is_empty() && kept.iter().all(|file| fs::read(file).unwrap() == b"rotten"), "{kept:?}");
+    let kept = || {
+        let evidence = [1, 2].map(|id| plan.disks.directory(id).join(".damaged"));
+        let findings = evidence.iter().filter_map(|folder| fs::read_dir(folder).ok()).flatten();
+        let folders = findings.filter_map(|finding| fs::read_dir(finding.unwrap().path().join("snapshots")).ok());
+        Vec::from_iter(folders.flatten().map(|file| fs::read(file.unwrap().path()).unwrap()))
+    };
+    let is_cleared = |id| snapshot_files(&plan, id, ".damaged").is_empty();
+    until("the evidence has moved", || !kept().is_empty() && [1, 2].into_iter().all(is_cleared)).await;
+    assert!(kept().iter().all(|bytes| bytes == b"rotten"));
     stop_all(nodes).await;
 }

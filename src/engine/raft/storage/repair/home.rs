@@ -18,7 +18,7 @@ use crate::storage::{
     pace::Pace,
     paths::{EVIDENCE, LOG, MARKER, MEMBER, Paths, READY, SNAPSHOTS, TAIL, is_of_database},
     snapshots::{
-        SUFFIX,
+        DAMAGED, SUFFIX,
         files::{Files, RealFiles},
     },
     stored_file::StoredFile,
@@ -57,6 +57,9 @@ pub trait Home: Send + Sync + 'static {
     /// Moves whatever is left of the log and the snapshots into a folder in `.damaged`. The
     /// folders `log` and `snapshots` stay.
     fn move_aside(&self, folder: &str) -> io::Result<()>;
+
+    /// Moves the damaged snapshots that were set aside into a folder in `.damaged`.
+    fn keep_snapshots(&self, folder: &str) -> io::Result<()>;
 
     /// Reads what it can of damaged files. It looks only for these marks.
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains>;
@@ -119,6 +122,12 @@ impl Home for Held {
             evidence::keep(&folder, &place.make_folder(SNAPSHOTS)?, &|name| name.contains(SUFFIX))?;
         }
         evidence::keep(&self.root, &place, &|name| [MARKER, TAIL].contains(&name))
+    }
+
+    fn keep_snapshots(&self, folder: &str) -> io::Result<()> {
+        let Some(snapshots) = self.snapshots() else { return Ok(()) };
+        let place = evidence::folder(&self.root, folder)?.make_folder(SNAPSHOTS)?;
+        evidence::keep(&snapshots, &place, &|name| name.ends_with(DAMAGED))
     }
 
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains> {

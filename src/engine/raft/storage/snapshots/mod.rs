@@ -7,8 +7,8 @@
 //! member that runs out of space gives the older one up.
 //!
 //! A file is verified at startup, by the member's regular checks, and before it is sent. A damaged
-//! file is never used or deleted. When the next snapshot is written, the damaged file is renamed
-//! and kept as evidence of a failing disk.
+//! file is never used. When the next snapshot is written, the damaged file is set aside under
+//! another name. The repair then moves it into the [evidence](super::evidence), or deletes it.
 
 use std::{
     io::{self, Read},
@@ -48,7 +48,7 @@ const RECORD_BYTES: u64 = 64;
 /// The suffix of files that are still being written.
 const UNFINISHED: &str = ".tmp";
 /// The suffix of damaged snapshots that were set aside.
-const DAMAGED: &str = ".damaged";
+pub const DAMAGED: &str = ".damaged";
 pub const SUFFIX: &str = ".snapshot";
 
 /// The snapshots that are damaged, or that the disk has failed to read, the newest first.
@@ -121,6 +121,8 @@ impl Snapshots {
     /// returns the name and the error of each newer file. Changes nothing on disk.
     pub fn open(files: Arc<dyn Files>, cluster: u64, progress: &Progress) -> io::Result<(Self, Skipped)> {
         let mut names = files.list()?;
+        let set_aside = names.iter().filter(|name| name.ends_with(DAMAGED));
+        let findings = set_aside.map(|name| Flaw::new(name.as_ref(), "it was found damaged earlier")).collect();
         names.retain(|name| name.ends_with(SUFFIX));
         names.sort();
         let mut refused = Vec::new();
@@ -129,7 +131,7 @@ impl Snapshots {
             cluster,
             current: Mutex::default(),
             refused: Mutex::default(),
-            findings: Mutex::default(),
+            findings: Mutex::new(findings),
             growth: OnceLock::new(),
             unfinished: AtomicU64::new(0),
         };
@@ -154,8 +156,7 @@ impl Snapshots {
 
     /// Removes the files of interrupted writes. Call it before the first write.
     pub fn remove_unfinished(&self) -> io::Result<()> {
-        let names = self.inner.files.list()?;
-        names.iter().filter(|name| name.ends_with(UNFINISHED)).try_for_each(|name| self.inner.files.remove(name))
+        self.remove_ending_with(UNFINISHED)
     }
 
     /// Sets the growth counter, through which this directory requests a replacement for a damaged
@@ -310,7 +311,7 @@ impl Snapshots {
     /// Renames damaged files, so that they aren't overwritten or pruned when a new snapshot is
     /// written.
     fn set_damaged_aside(&self) -> io::Result<()> {
-        let refused = std::mem::take(&mut *self.inner.refused.lock());
+        let refused = self.inner.refused.lock().clone();
         if refused.is_empty() {
             return Ok(());
         }
@@ -321,7 +322,29 @@ impl Snapshots {
                 self.inner.files.rename(name, &aside)?;
             }
         }
+        // Only now, because the repair looks for the renamed files once no damage is left.
+        self.inner.refused.lock().retain(|name| !refused.contains(name));
         Ok(())
+    }
+
+    /// The size of the damaged files that were set aside. This call blocks.
+    pub fn set_aside_bytes(&self) -> u64 {
+        self.bytes_of(|name| name.ends_with(DAMAGED))
+    }
+
+    /// Deletes those files. This call blocks.
+    pub fn remove_set_aside(&self) -> io::Result<()> {
+        self.remove_ending_with(DAMAGED)
+    }
+
+    fn remove_ending_with(&self, suffix: &str) -> io::Result<()> {
+        let names = self.inner.files.list()?;
+        names.iter().filter(|name| name.ends_with(suffix)).try_for_each(|name| self.inner.files.remove(name))
+    }
+
+    fn bytes_of(&self, counts: impl Fn(&String) -> bool) -> u64 {
+        let names = self.inner.files.list().unwrap_or_default().into_iter().filter(counts);
+        names.map(|name| self.inner.files.open(&name).map_or(0, |(_, bytes)| bytes)).sum()
     }
 
     /// The size of the newest snapshot in bytes. The previous one isn't counted.
@@ -331,11 +354,8 @@ impl Snapshots {
 
     /// The size of the older snapshots, and of those that are being written. This call blocks.
     pub fn other_bytes(&self) -> u64 {
-        let Inner { files, current, .. } = &*self.inner;
-        let newest = current.lock().as_ref().map(|current| current.name.clone());
-        let is_other = |name: &String| Some(name) != newest.as_ref() && !name.ends_with(DAMAGED);
-        let others = files.list().unwrap_or_default().into_iter().filter(is_other);
-        others.map(|name| files.open(&name).map_or(0, |(_, bytes)| bytes)).sum()
+        let newest = self.inner.current.lock().as_ref().map(|current| current.name.clone());
+        self.bytes_of(|name| Some(name) != newest.as_ref() && !name.ends_with(DAMAGED))
     }
 
     /// About the size of the newest snapshot before compression, which decides what writing it

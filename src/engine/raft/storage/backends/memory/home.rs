@@ -9,7 +9,7 @@ use crate::storage::{
     backends::Mark,
     paths::Paths,
     repair::home::{Home, Remains, Stores},
-    snapshots::SUFFIX,
+    snapshots::{DAMAGED, SUFFIX},
 };
 
 impl MemoryDisk {
@@ -106,6 +106,10 @@ impl Home for Handle {
             (inner.log, inner.synced, inner.pending) = Default::default();
         })?;
         self.step(|inner| (inner.files, inner.unwritten) = Default::default())
+    }
+
+    fn keep_snapshots(&self, _folder: &str) -> io::Result<()> {
+        self.with(|inner| inner.files.retain(|name, _| !name.ends_with(DAMAGED)))
     }
 
     fn remains(&self, marks: &[Mark]) -> io::Result<Remains> {
