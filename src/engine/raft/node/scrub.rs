@@ -169,11 +169,15 @@ impl Scrubber {
             return Err(io::Error::other("its state differs from the majority's, and its files are the evidence"));
         }
         if disk.snapshots.has_damage() {
+            // A full member may have only this snapshot, and has written it into the reserve.
+            disk.free_space.lend_reserve(true);
             raft.trigger().snapshot().await.map_err(io::Error::other)?;
             wait_for(|| !disk.snapshots.has_damage()).await;
+            disk.free_space.lend_reserve(false);
         }
         if disk.snapshots.has_damage() {
-            return Err(io::Error::other("the new snapshot isn't written"));
+            let free = disk.free_space.free_bytes();
+            return Err(io::Error::other(format!("the new snapshot isn't written, with {free} bytes free")));
         }
         self.clear_damaged_snapshots(evidence.clone()).await?;
         if has_damaged_log {
