@@ -231,7 +231,8 @@ pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(|error| CheckError::of(&path, error))?,
     };
-    match file.try_lock() {
+    // NFS gives an exclusive lock only on a file that is open for writing.
+    match file.try_lock_shared() {
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Err(StartError::InUse { path: directory.to_owned() }.into()),
         Err(TryLockError::Error(error)) => Err(CheckError::of(&path, error)),

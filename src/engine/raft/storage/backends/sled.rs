@@ -544,10 +544,11 @@ fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
     })
 }
 
-/// Takes the lock that sled would take on this database, and returns the locked file.
+/// Keeps sled from opening this database, and returns the locked file. The lock is shared, because
+/// NFS gives an exclusive one only on a file that is open for writing.
 pub fn lock(database: &DatabasePaths) -> io::Result<File> {
     let file = File::open(database.db())?;
-    until_unlocked(|| Ok(file.try_lock()?)).map(|()| file)
+    until_unlocked(|| Ok(file.try_lock_shared()?)).map(|()| file)
 }
 
 fn until_unlocked<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
