@@ -1,12 +1,16 @@
 """Damages each kind of a member's files on a real disk, and checks that nothing is lost.
 
-A case's name has five words:
+A case's name has six words:
 
   cluster  three members, or one, which has nobody to get a copy from
   state    the member is down after a kill or a power-cut, or it runs, idle or busy
-  file     db, conf, snap, marker, snapshot, all-snapshots or identity
-  harm     flip, zeros, cut, deletion or read-error
-  place    anywhere, head or tail
+  file     db, conf, snap, marker, snapshot, all-snapshots or identity;
+           or a folder: directory, log or snapshots
+  harm     flip, zeros, cut, deletion or read-error. Another folder may appear: empty, older-copy
+           or other-cluster. unmount takes the volume away, and each-step kills the member at each
+           step of a replacement
+  place    anywhere, head or tail; with each-step: start, rewrite or repair
+  layout   plain, nearly-full, or a folder with -link, -volume or -bind, such as log-link
 """
 
 from __future__ import annotations
@@ -25,8 +29,11 @@ from random import Random
 
 from damage_cases import Case, play
 from damage_trial import DamageTrial
+from events import ARRIVALS, UNMOUNT
 from harms import FILES, HARMS, HARMS_AT_AN_OFFSET, PLACES
+from layouts import FOLDERS, LAYOUTS, NEARLY_FULL, PLAIN
 from main import lacks, skip
+from steps import EACH_STEP, MOMENTS
 from testbed import Failed, output
 
 MEMBERS = {"three": 3, "one": 1}
@@ -36,38 +43,71 @@ SAMPLE = [
     "three kill all-snapshots flip anywhere",
     "three kill db read-error head",
     "three busy db deletion anywhere",
+    "three kill db flip head log-link",
+    "three kill all-snapshots flip anywhere snapshots-bind",
     "one kill db flip tail",
     "one power-cut db cut head",
     "one kill marker deletion anywhere",
     "one kill identity flip anywhere",
     "one idle snapshot flip anywhere",
+    "one busy directory other-cluster anywhere",
+    "one idle db deletion anywhere log-link",
+    "one busy log other-cluster anywhere log-link",
+    "one busy directory unmount anywhere log-link",
 ]
+# A plain directory gets each harm of each file, and the other layouts get these.
+HARMS_IN_ALL_LAYOUTS = [
+    ("db", "flip", "head"),
+    ("db", "deletion", "anywhere"),
+    ("marker", "deletion", "anywhere"),
+    ("all-snapshots", "flip", "anywhere"),
+]
+# These have the three ways in which a file moves: within a mount, across mounts, and across volumes.
+LAYOUTS_WITH_STEPS = (PLAIN, "snapshots-bind", "log-volume")
 # Each case reads all keys, so an old cluster makes the cases slow.
 CASES_PER_CLUSTER = 30
 WRONG = "WRONG"
 
 
+def harms_of_files(state: str, layout: str) -> Iterator[tuple[str, str, str]]:
+    if layout != PLAIN:
+        yield from HARMS_IN_ALL_LAYOUTS
+        return
+    for file, harm in itertools.product(FILES, HARMS):
+        places = ["anywhere"]
+        if file == "db" and harm in HARMS_AT_AN_OFFSET:
+            places = list(PLACES)
+        elif harm == "read-error" and state in ("kill", "power-cut"):
+            places = ["head", "anywhere"] if file == "db" else ["head"]
+        yield from ((file, harm, place) for place in places)
+
+
 def all_cases() -> Iterator[Case]:
-    for cluster, states in STATES.items():
-        for state, file, harm in itertools.product(states, FILES, HARMS):
-            places = ["anywhere"]
-            if file == "db" and harm in HARMS_AT_AN_OFFSET:
-                places = list(PLACES)
-            elif harm == "read-error" and state in ("kill", "power-cut"):
-                places = ["head", "anywhere"] if file == "db" else ["head"]
-            yield from (Case(cluster, state, file, harm, place) for place in places)
+    for layout, (cluster, states) in itertools.product(LAYOUTS, STATES.items()):
+        for state in states:
+            for file, harm, place in harms_of_files(state, layout):
+                yield Case(cluster, state, file, harm, place, layout)
+        if layout != NEARLY_FULL:
+            for folder, arrival in itertools.product(FOLDERS, ARRIVALS):
+                yield Case(cluster, "busy", folder, arrival, "anywhere", layout)
+            yield Case(cluster, "busy", "directory", UNMOUNT, "anywhere", layout)
+        if layout in LAYOUTS_WITH_STEPS:
+            # A lone member can't return if it is killed on damaged files.
+            moments = MOMENTS if cluster == "three" else ["start"]
+            for state, moment in itertools.product(("kill", "power-cut"), moments):
+                yield Case(cluster, state, "db", EACH_STEP, moment, layout)
 
 
 def play_on_one_cluster(waiting: list[tuple[Case, int]], outcomes: Counter[str]) -> float:
     """Takes cases from the list until one goes wrong. Returns the longest recovery in seconds."""
-    cluster = waiting[0][0].cluster
+    cluster, layout = waiting[0][0].cluster, waiting[0][0].layout
     with tempfile.TemporaryDirectory() as directory, ExitStack() as cleanups:
-        trial = DamageTrial(Path(directory), cleanups, MEMBERS[cluster])
+        trial = DamageTrial(Path(directory), cleanups, MEMBERS[cluster], layout)
         # An overloaded machine can fail a write, and that must not fail CI.
         trial.allows_write_errors = "sample" in sys.argv
         trial.fill()
         for _ in range(CASES_PER_CLUSTER):
-            if not waiting or waiting[0][0].cluster != cluster:
+            if not waiting or (waiting[0][0].cluster, waiting[0][0].layout) != (cluster, layout):
                 break
             case, seed = waiting.pop(0)
             name = f"{' '.join(case)} --seed={seed}"

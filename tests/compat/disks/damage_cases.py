@@ -10,15 +10,17 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from damage_trial import VICTIM, DamageTrial
+from damage_trial import FOUND_AT_THE_START, VICTIM, DamageTrial
+from events import ARRIVALS, UNMOUNT, another_folder_appears, the_volume_goes
 from failed_calls import LOST_DATA
 from harms import contents, damage, differences, failing_reads, find
+from layouts import PLAIN
+from steps import EACH_STEP, kill_at_each_step
 from testbed import Failed, same, until
 from trial import CANNOT_START
 
 # The marker is durable about 100 ms after a write. Until then, damage can pass for a torn write.
 MARKER_DELAY_S = 1
-FOUND_AT_THE_START = "has started on damaged files"
 REPAIRED_AT_THE_START = "the damaged files have moved aside"
 FOUND_WHILE_RUNNING = "has found damaged files"
 
@@ -29,6 +31,7 @@ class Case(NamedTuple):
     file: str
     harm: str
     place: str
+    layout: str = PLAIN
 
 
 def harm_files(trial: DamageTrial, case: Case, random: Random) -> None:
@@ -110,7 +113,7 @@ def while_stopped(trial: DamageTrial, case: Case, random: Random) -> str:
         time.sleep(MARKER_DELAY_S)
     trial.stop(VICTIM)
     if case.state == "power-cut":
-        trial.volume.cut_power()
+        trial.layout.cut_power()
     trial.expect_sound_files("before the harm")
     start = start_on_read_errors if case.harm == "read-error" else start_on_damage
     with trial.writer():
@@ -156,7 +159,7 @@ def while_running(trial: DamageTrial, case: Case, random: Random) -> str:
         outcome = "ran on without a finding, and the files are sound"
     trial.expect_whole()
     trial.stop(VICTIM)
-    trial.volume.cut_power()
+    trial.layout.cut_power()
     trial.expect_sound_files("after the running check")
     trial.expect_start("after the running check")
     same("the start has found damage", FOUND_AT_THE_START in trial.messages(), False)
@@ -165,7 +168,15 @@ def while_running(trial: DamageTrial, case: Case, random: Random) -> str:
 
 def play(trial: DamageTrial, case: Case, random: Random) -> str:
     trial.begin_case()
-    is_running = case.state in ("idle", "busy")
-    outcome = (while_running if is_running else while_stopped)(trial, case, random)
+    if case.harm in ARRIVALS:
+        outcome = another_folder_appears(trial, case.file, case.harm)
+    elif case.harm == UNMOUNT:
+        outcome = the_volume_goes(trial)
+    elif case.harm == EACH_STEP:
+        outcome = kill_at_each_step(trial, case.place, case.state == "power-cut", random)
+    elif case.state in ("idle", "busy"):
+        outcome = while_running(trial, case, random)
+    else:
+        outcome = while_stopped(trial, case, random)
     trial.expect_whole()
     return outcome

@@ -4,27 +4,35 @@ from __future__ import annotations
 
 import json
 import shutil
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
 from cases import FREQUENT_SNAPSHOTS
+from layouts import NEARLY_FULL, RESERVE_BYTES, Layout
 from testbed import PATIENCE_S, Failed, output, same, until
+from testbed.members import Members
 from trial import Trial, encoded
 from volume import Volume
 
 VICTIM = 0
+FOUND_AT_THE_START = "has started on damaged files"
 
 
 class DamageTrial(Trial):
     """Only the victim has its data on the volume. `put` writes through the last member."""
 
-    def __init__(self, home: Path, cleanups: ExitStack, count: int) -> None:
+    def __init__(self, home: Path, cleanups: ExitStack, count: int, layout: str) -> None:
         super().__init__(home, Volume(home, "ext4", "outage", cleanups), cleanups, count, struck=1)
+        # The members must stop before their folders are unmounted.
+        self.layout = Layout(layout, self.data(VICTIM), self.volume, cleanups)
+        cleanups.callback(self.stop)
+        self.cleanups = cleanups
         self.flags += FREQUENT_SNAPSHOTS
         # Releases up to 0.7.0 don't check their files, and serve as a control.
         self.checks_files = "--scrub-interval-ms" in output(self.program, "--help")
@@ -38,6 +46,30 @@ class DamageTrial(Trial):
         # Where the current case has harmed files.
         self.harmed: list[str] = []
         self.longest_recovery_s = 0.0
+
+    def command(self, member: int) -> list[str]:
+        command = super().command(member)
+        if member != VICTIM or self.layout.name != NEARLY_FULL:
+            return command
+        flag = "--disk-reserve-bytes="
+        return [f"{flag}{RESERVE_BYTES}" if word.startswith(flag) else word for word in command]
+
+    @cached_property
+    def other_clusters_data(self) -> Path:
+        """The directory of a stopped member, whose cluster has the same name as this one."""
+        home = self.directory / "other"
+        home.mkdir()
+        other = Members(home, 1, self.cleanups)
+        other.flags += FREQUENT_SNAPSHOTS
+        other.start()
+
+        def has_snapshot() -> bool:
+            other.api("POST", "sessions?ttl=1h")
+            return any(other.data(0).glob("snapshots/*.snapshot"))
+
+        until("the other cluster has a snapshot", has_snapshot, pause_s=0)
+        other.stop(how=signal.SIGTERM)
+        return other.data(0)
 
     def fill(self) -> None:
         """Writes until the log is purged, so that the victim needs each kind of file."""
@@ -54,6 +86,7 @@ class DamageTrial(Trial):
         # A member repairs itself only once a day, unless the operator deletes the evidence.
         if self.evidence.exists():
             shutil.rmtree(self.evidence)
+        self.layout.use_up_space()
         self.logged = len(self.log(VICTIM))
         self.harmed = []
         self.put(15, 400)
