@@ -23,7 +23,7 @@ use tokio_stream::StreamExt;
 use crate::common::{add_learner_request, path};
 
 const TTL_MS: u64 = 60_000;
-/// By default, a restore raises the revision by at least this much.
+/// The clock raises a normally founded cluster's revision by far more than this.
 const JUMP: u64 = 1_000_000_000;
 
 /// Returns a temporary directory and the path for a backup in it.

@@ -141,6 +141,24 @@ async fn a_second_restore_repeats_no_revision_and_all_protocols_take_them() {
     assert!((1_000_174..1_000_200).contains(&exact.raw(1).put("k", "v").await.unwrap().header.unwrap().revision));
 }
 
+#[tokio::test]
+async fn tokens_grow_when_a_restored_clusters_backup_is_restored_and_then_an_older_one() {
+    let revision = async |cluster: &TestCluster| {
+        until("a write", async || cluster.raw(1).put("k", "v").await).await.header.unwrap().revision
+    };
+    let first = restored(BACKUP, &[]).await;
+    let newer = first.directory().join("newer.backup");
+    Cli::of(&first).text(&["backup", path(&newer)]).await;
+    let mut revisions = vec![revision(&first).await];
+    for source in [path(&newer), BACKUP] {
+        let next = TestCluster::prepare(Cluster::builder().name("next").nodes(1));
+        next.restore(1, source).await;
+        next.revive(1).await;
+        revisions.push(revision(&next).await);
+    }
+    assert!(revisions.is_sorted_by(|earlier, later| earlier < later), "{revisions:?}");
+}
+
 pub(super) async fn voters_are(cluster: &TestCluster, id: u64, expected: &[u64]) {
     until("the voters", async || {
         let asked = cluster.raw(id).cluster.members(ClusterMembersRequest::default()).await;

@@ -36,9 +36,9 @@ The directory must be missing or empty; lost+found and the like don't count. If 
 FILE may also be the data directory of a stopped member, or a copy of a running member's. It isn't changed. Its log is applied up to the
 first entry that can't be read, committed or not. A warning names the missing entries.
 
-The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: by at least
-1000000000, and at least to the microseconds since 1970. Check the clock first. Earlier history counts as compacted, sessions get their
-whole TTL, holders keep their locks, and waiters ask again.
+The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: to the
+microseconds since 1970, or by at least 1000000000 if the clock is behind the backup. Check the clock first. Earlier history counts as
+compacted, holders keep their locks, and waiters ask again. ZooKeeper's sessions end, and all others get their whole TTL.
 
 FILE may also be a snapshot from `etcdctl snapshot save`, taken from Ringfence or from etcd. Users restored from etcd need new passwords.
 

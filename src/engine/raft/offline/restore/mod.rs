@@ -47,9 +47,12 @@ pub use error::RestoreError;
 use error::unreadable;
 pub use file_copy::Missing;
 
-/// The minimum jump beyond the backup's revision, unless the operator chooses a jump. A cluster
-/// that makes 20 000 changes a second needs 14 hours to use this many revisions.
+/// The minimum jump beyond the backup's revision, if the clock is behind the backup. A cluster that
+/// makes 20 000 changes a second needs 14 hours to use this many revisions.
 pub const REVISION_JUMP: u64 = 1_000_000_000;
+/// A revision that leads its backup's time by less doesn't count as ahead: file times are coarse,
+/// and two members' clocks differ a little.
+const LEAD_IGNORED_US: u64 = 1_000_000;
 
 /// Describes the new cluster that a restore founds.
 #[derive(Clone, Debug)]
@@ -144,18 +147,22 @@ fn read(
     Ok((Found { state, ..found }, origin, missing))
 }
 
-/// Returns a jump that raises the revision to at least the current time in microseconds since 1970.
-/// No cluster makes a million changes a second, so a later restore begins above all tokens that an
-/// earlier restored cluster has issued. Until the year 2255, such revisions stay below 2^53, so
+/// Returns a jump that raises the revision to the current time in microseconds since 1970. No
+/// cluster makes half a million changes a second, so a later restore begins above all tokens that
+/// an earlier restored cluster has issued. Until the year 2255, such revisions stay below 2^53, so
 /// JavaScript represents them exactly.
 ///
-/// If the backup comes from a recently restored cluster, its revision is less than
-/// [`REVISION_JUMP`] behind the clock, so the minimum jump applies. The backup's age is added to
-/// that minimum, so that a later restore of the same backup still begins higher.
+/// A revision beyond the clock would break that for the next restore. So [`REVISION_JUMP`] applies
+/// only if the clock says nothing about the old cluster's later tokens. Half of the backup's age is
+/// added then: a later restore of that backup still begins higher, and the clock catches up.
 fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
-    // A snapshot from etcd doesn't say when it was taken, so assume that it is new.
-    let taken_us = if backup.taken_wall_ms == 0 { now_us } else { backup.taken_wall_ms.saturating_mul(1000) };
-    now_us.saturating_sub(backup.revision).max(REVISION_JUMP + now_us.saturating_sub(taken_us))
+    let taken_us = backup.taken_wall_ms.saturating_mul(1000);
+    // A snapshot from etcd doesn't say when it was taken.
+    let age_us = if taken_us == 0 { 0 } else { now_us.saturating_sub(taken_us) };
+    let is_clock_behind =
+        taken_us == 0 || now_us < taken_us || taken_us.saturating_add(LEAD_IGNORED_US) < backup.revision;
+    let least = if is_clock_behind { REVISION_JUMP } else { 1 };
+    now_us.saturating_sub(backup.revision).max(least + age_us / 2)
 }
 
 /// Reads a backup or snapshot file, and detects its format from the first bytes.
@@ -279,17 +286,35 @@ fn sync(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
+    const SECOND_US: u64 = 1_000_000;
+    const NOW_US: u64 = 1_800_000_000 * SECOND_US;
+
+    fn first_revision(revision: u64, taken_us: u64, now_us: u64) -> u64 {
+        let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
+        revision + jump_by_clock(&backup, now_us)
+    }
+
     #[test]
-    fn a_later_restore_of_any_backup_begins_higher() {
-        const NOW_US: u64 = 1_800_000_000_000_000;
-        // The three backups come from a normally founded cluster, from etcd, and from a cluster
-        // that was restored one second before its backup was taken.
-        for (revision, taken_us) in [(7, NOW_US - 5_000_000), (7, 0), (NOW_US - 6_000_000, NOW_US - 5_000_000)] {
-            let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
-            let first = |now_us| revision + jump_by_clock(&backup, now_us);
-            assert!((NOW_US.max(revision + REVISION_JUMP)..1 << 53).contains(&first(NOW_US)), "{backup:?}");
-            assert_eq!(first(NOW_US + 1_000_000), first(NOW_US) + 1_000_000, "{backup:?}");
-            assert!(first(0) >= revision + REVISION_JUMP, "the clock is unset");
+    fn a_restore_of_any_backup_begins_at_the_clock() {
+        let taken_us = NOW_US - 5 * SECOND_US;
+        // The backups come from a normally founded cluster, from etcd, from a cluster that was
+        // restored a second earlier, and from a restored directory whose file times lag.
+        for (revision, taken_us) in
+            [(7, taken_us), (7, 0), (taken_us - SECOND_US, taken_us), (taken_us + 4000, taken_us)]
+        {
+            for now_us in [NOW_US, NOW_US + SECOND_US] {
+                assert_eq!(first_revision(revision, taken_us, now_us), now_us, "{revision}");
+            }
+            assert!(first_revision(revision, taken_us, 0) >= revision + REVISION_JUMP, "the clock is unset");
         }
+    }
+
+    #[test]
+    fn a_backup_that_is_ahead_of_the_clock_gets_the_minimum_jump_until_the_clock_has_caught_up() {
+        let revision = NOW_US + 1000 * SECOND_US;
+        let first = |seconds| first_revision(revision, NOW_US, NOW_US + seconds * SECOND_US);
+        assert_eq!(first(0), revision + REVISION_JUMP);
+        assert!((0..5000).all(|seconds| first(seconds + 1) >= first(seconds) + SECOND_US / 2));
+        assert_eq!(first(4000), NOW_US + 4000 * SECOND_US);
     }
 }
