@@ -70,7 +70,7 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
 }
 
 #[tokio::test]
-async fn restoring_a_directory_replays_its_log_and_restoring_a_snapshot_does_not() {
+async fn a_restore_replays_the_log_if_its_source_has_one() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
     let mut node = cluster.raw(1);
     ringfence_harness::wait::within("a snapshot", async {
@@ -88,6 +88,21 @@ async fn restoring_a_directory_replays_its_log_and_restoring_a_snapshot_does_not
         assert_eq!(new.raw(1).get("early").await.unwrap().as_deref(), Some("v"));
         assert_eq!(new.raw(1).get("late").await.unwrap().as_deref(), late);
     }
+
+    let data = cluster.node(1).data();
+    fs::remove_file(data.join("log/db")).unwrap();
+    let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+    let (code, said) = restore(&new, path(data), &[]).await;
+    assert!(code == Some(3) && said.contains("--skip-missing"), "{said}");
+    let (code, said) = restore(&new, path(data), &["--skip-missing"]).await;
+    assert!(code == Some(0) && said.contains("the log can't be read"), "{said}");
+    new.revive(1).await;
+    assert_eq!(new.raw(1).get("early").await.unwrap().as_deref(), Some("v"));
+
+    fs::remove_dir_all(data.join("snapshots")).unwrap();
+    let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+    let (code, said) = restore(&new, path(data), &["--skip-missing"]).await;
+    assert!(code == Some(3) && said.contains("neither an intact snapshot") && !said.contains("--skip"), "{said}");
 }
 
 #[tokio::test]

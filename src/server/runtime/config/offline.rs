@@ -101,7 +101,7 @@ pub fn restore() -> Command {
             Arg::new("skip-missing")
                 .long("skip-missing")
                 .action(clap::ArgAction::SetTrue)
-                .help("Also apply a damaged log's intact entries after a gap, and do without log.synced"),
+                .help("Also apply a damaged log's intact entries after a gap, and do without log.synced, or without any log"),
         )
         .arg(json());
     with_keys(command)

@@ -21,10 +21,14 @@ pub enum RestoreError {
     Unreadable(#[from] CheckError),
     #[error(
         "{file}: {what}; nothing is restored. Take another member's directory, or a backup. As a last resort, add \
-         --skip-missing, which takes the readable part of the log, or name a file in this directory's snapshots/, which lacks \
-         all later writes", file = .file.display()
+         --skip-missing, which takes the newest intact snapshot and the readable part of the log", file = .file.display()
     )]
     Incomplete { file: PathBuf, what: String },
+    #[error(
+        "{file}: {what}; nothing is restored, because the directory has neither an intact snapshot nor a usable log. Take \
+         another member's directory, or a backup", file = .file.display()
+    )]
+    NothingLeft { file: PathBuf, what: String },
     #[error(
         "the backup's cluster is also named {0:?}; give the new one another name, for example {0}-2: members of the \
          old one that still run, or come back, would mistake it for their own"

@@ -62,6 +62,8 @@ pub struct Missing {
     pub has_later: bool,
     /// Whether an unknown number of entries is missing from the log's end.
     pub lacks_end: bool,
+    /// Whether the log is gone or unreadable, so that the state is a snapshot's.
+    pub lacks_log: bool,
 }
 
 impl FileCopy {
@@ -133,20 +135,12 @@ impl FileCopy {
     fn last_known(&self) -> u64 {
         let mark = |mark| record::open_mark::<pb::LogId>(mark, self.log.mark(mark)?).ok().map(|id| id.index);
         let covered = |file: PathBuf| snapshots::last_entry(file.file_name()?.to_str()?).map(|last| last.index);
-        let newest = self.snapshot_files().pop().and_then(covered);
+        let newest = snapshot_files(&self.snapshots).pop().and_then(covered);
         mark(Mark::Committed).max(mark(Mark::Purged)).max(newest).unwrap_or(0)
     }
 
-    fn snapshot_files(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(&self.snapshots).into_iter().flatten().flatten();
-        let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-        files.retain(|file| file.to_string_lossy().ends_with(SUFFIX));
-        files.sort();
-        files
-    }
-
     fn newest_snapshot(&self) -> Option<(PathBuf, LogId, State)> {
-        self.snapshot_files().into_iter().rev().find_map(|file| {
+        snapshot_files(&self.snapshots).into_iter().rev().find_map(|file| {
             reload(&file).ok()?;
             let (meta, state) =
                 format::read(&mut BufReader::new(File::open(&file).ok()?), self.identity.cluster).ok()?;
@@ -155,14 +149,26 @@ impl FileCopy {
     }
 }
 
+/// Lists the snapshots in a folder, oldest first.
+pub fn snapshot_files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    files.retain(|file| file.to_string_lossy().ends_with(SUFFIX));
+    files.sort();
+    files
+}
+
 impl Missing {
     pub fn is_empty(&self) -> bool {
-        self.unreadable.is_empty() && !self.lacks_end
+        self.unreadable.is_empty() && !self.lacks_end && !self.lacks_log
     }
 }
 
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.lacks_log {
+            return write!(f, "the log can't be read. The state is that of the newest intact snapshot");
+        }
         let run = |run: &RangeInclusive<u64>| match run.start() == run.end() {
             true => format!("entry {}", run.start()),
             false => format!("entries {} to {}", run.start(), run.end()),

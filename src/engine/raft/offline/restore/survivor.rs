@@ -17,11 +17,17 @@ use ringfence_proto::storage::BackupHeader;
 
 use super::{
     error::{RestoreError, unreadable},
-    file_copy::{FileCopy, Missing, Replayed},
+    file_copy::{FileCopy, Missing, Replayed, snapshot_files},
 };
 use crate::{
     offline::check::{self, Examined},
-    storage::{backends::ReadLog, log_store::scan::Scan, paths::Paths, snapshots::format},
+    storage::{
+        backends::ReadLog,
+        log_store::scan::Scan,
+        paths::Paths,
+        repair::member_file,
+        snapshots::{files::reload, format},
+    },
     types::{LogId, Payload},
 };
 
@@ -33,7 +39,11 @@ pub fn read_directory(source: &Path, scratch: &Path, skips_missing: bool) -> Res
         return Ok(salvaged);
     }
     match read_whole(source, scratch) {
-        Err(refusal @ RestoreError::Incomplete { .. }) => salvage(source, false, skips_missing)?.ok_or(refusal),
+        Err(RestoreError::Incomplete { file, what }) => match salvage(source, false, skips_missing)? {
+            Some(salvaged) => Ok(salvaged),
+            None if skips_missing => newest_snapshot(source)?.ok_or(RestoreError::NothingLeft { file, what }),
+            None => Err(RestoreError::Incomplete { file, what }),
+        },
         read => Ok((read?, Missing::default())),
     }
 }
@@ -49,6 +59,25 @@ fn salvage(source: &Path, is_torn: bool, skips_missing: bool) -> Result<Option<(
         .map_err(|error| unreadable(source.to_owned(), error))?;
     found.header.taken_wall_ms = wall_ms.unwrap_or(found.header.taken_wall_ms);
     Ok(Some((found, missing)))
+}
+
+/// Reads the newest intact snapshot of a directory whose log is of no use.
+fn newest_snapshot(source: &Path) -> Result<Option<(Found, Missing)>, RestoreError> {
+    let _lock = check::lock(source)?;
+    let paths = Paths::new(source);
+    // The log would say whose snapshots belong here.
+    let owner = fs::read(paths.member()).ok().and_then(|bytes| member_file::decode(&bytes));
+    for file in snapshot_files(&paths.snapshots()).into_iter().rev() {
+        let read = reload(&file).and_then(|()| read_snapshot(BufReader::new(File::open(&file)?)));
+        match read.map_err(|error| unreadable(file, error)) {
+            Ok(found) if owner.as_ref().is_none_or(|owner| owner.cluster == found.header.cluster) => {
+                return Ok(Some((found, Missing { lacks_log: true, ..Missing::default() })));
+            }
+            Ok(_) | Err(RestoreError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(None)
 }
 
 /// Reads a directory on which its member could start.

@@ -27,9 +27,12 @@ const MAGIC: &[u8] = b"ringfence member 1\n";
 /// A [`Flaw`], or an I/O error from the disk.
 pub fn read(home: &dyn Home) -> io::Result<Option<pb::MemberFile>> {
     let Some(bytes) = home.read_member_file()? else { return Ok(None) };
-    let payload = bytes.strip_prefix(MAGIC).and_then(|sealed| unseal(MAGIC, sealed));
-    let found = payload.and_then(|payload| pb::MemberFile::decode(payload).ok());
-    found.map(Some).ok_or_else(|| Flaw::new(&home.paths().member(), "it is damaged").into())
+    decode(&bytes).map(Some).ok_or_else(|| Flaw::new(&home.paths().member(), "it is damaged").into())
+}
+
+/// Returns `None` if the file is damaged.
+pub fn decode(bytes: &[u8]) -> Option<pb::MemberFile> {
+    pb::MemberFile::decode(unseal(MAGIC, bytes.strip_prefix(MAGIC)?)?).ok()
 }
 
 pub fn step(file: &pb::MemberFile) -> Step {
