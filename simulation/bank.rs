@@ -162,6 +162,9 @@ pub const EXPECTED: &[Expected] = expected! {
     RepairIgnoresCommit, Calm, true, ["scenario"];
     RepairAsJoin, Calm, true, ["scenario"];
     RepairLoops, Calm, true, ["scenario"];
+    ReadmissionsInTurn, Calm, true, ["scenario"];
+    BarrierAnnouncedBriefly, Calm, true, ["scenario"];
+    RefusedOfferIgnored, Calm, true, ["scenario"];
     ShareBeforeGrant, Fleet(Shards), false, ["shards"];
     RunWithoutGuard, Fleet(Sagas), false, ["sagas"];
     EffectBeforeRecord, Fleet(Sagas), false, ["sagas"];

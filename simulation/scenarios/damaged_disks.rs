@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ringfence_client::Client;
-use ringfence_consensus::AlarmKind;
+use ringfence_consensus::{AlarmKind, Membership as _};
 use ringfence_proto::{peer as pb, storage};
 use ringfence_raft::MemoryDisk;
 use ringfence_server::config::Settings;
@@ -182,6 +182,64 @@ pub(super) async fn twice(world: World) -> Result<(), String> {
         }
     }
     disk(&world, DAMAGED)?.delete_evidence();
+    expect_repair(&world, DAMAGED).await
+}
+
+/// The leader needs longer for one member's snapshot than a damaged member waits without news.
+/// Meanwhile a second member starts on damaged files. Neither may exit, or wait for the other.
+pub(super) async fn pair(world: World) -> Result<(), String> {
+    const CHUNK_TIME: Duration = Duration::from_secs(25);
+    let [slow, quick] = [4, 5];
+    begin(&world).await?;
+    world.on_client(ABOVE, same_state(world.servers())).await?;
+    // A member may apply entries before its own disk has them.
+    sleep(Duration::from_secs(1)).await;
+    for id in [slow, quick] {
+        world.damage_record(id).ok_or("the log is empty")?;
+    }
+    write(&world, &[1, 2, 3], 3).await?;
+    world.slow_snapshots(CHUNK_TIME);
+    world.boot(slow);
+    sleep(Duration::from_secs(3)).await;
+    // Only the chunk that is under way stays slow.
+    world.slow_snapshots(Duration::ZERO);
+    world.boot(quick);
+    until_true("the quick repair", || world.takes_part(quick) || !world.is_up(quick)).await?;
+    if world.takes_part(slow) {
+        return Err(format!("server {quick} has waited for the transfer to server {slow}"));
+    }
+    until_true("the slow repair", || world.takes_part(slow) || !world.is_up(slow)).await?;
+    if let Some(why) = world.failure(slow).or(world.failure(quick)) {
+        return Err(format!("a damaged member has exited, although its leader commits: {why}"));
+    }
+    world.on_client(ABOVE, same_state(world.servers())).await
+}
+
+/// A supervisor restarts a member whose disk has no room for the repair. Then the operator frees
+/// less than the reserve.
+pub(super) async fn without_room(world: World) -> Result<(), String> {
+    begin(&world).await?;
+    world.on_client(ABOVE, same_state(world.servers())).await?;
+    sleep(Duration::from_secs(1)).await;
+    world.damage_record(DAMAGED).ok_or("the log is empty")?;
+    write(&world, &OTHERS, 3).await?;
+    let snapshots = || OTHERS.map(|id| world.node(id).map(|node| node.status().snapshot));
+    let before = snapshots();
+    disk(&world, DAMAGED)?.set_room(1 << 20);
+    for _ in 0..2 {
+        world.boot(DAMAGED);
+        expect_refusal(&world, DAMAGED, "no room").await?;
+    }
+    if snapshots() != before {
+        return Err("the leader has written a snapshot for a member without room".to_owned());
+    }
+    disk(&world, DAMAGED)?.set_room(32 << 20);
+    world.boot(DAMAGED);
+    until_true("the repair", || world.takes_part(DAMAGED)).await?;
+    if !world.node(DAMAGED).is_some_and(|node| node.status().disk_full) {
+        return Err("the repair hasn't needed the reserve".to_owned());
+    }
+    disk(&world, DAMAGED)?.set_room(1 << 40);
     expect_repair(&world, DAMAGED).await
 }
 

@@ -352,6 +352,18 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(damaged_disks::twice(world)),
     },
     Scenario {
+        name: "damaged-pair",
+        about: "two of five members are damaged, one behind a slow transfer, and each returns at its own pace",
+        plan: || Plan { servers: 5, ..repairing() },
+        script: |world| Box::pin(damaged_disks::pair(world)),
+    },
+    Scenario {
+        name: "damaged-without-room",
+        about: "a member without room for its repair costs the leader no snapshot, and returns by using its reserve",
+        plan: repairing,
+        script: |world| Box::pin(damaged_disks::without_room(world)),
+    },
+    Scenario {
         name: "damaged-everywhere",
         about: "bits flip in all files of all running members, which write them anew",
         plan: || Plan { snapshot_entries: 30, ..repairing() },

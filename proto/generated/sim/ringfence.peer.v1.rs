@@ -522,9 +522,22 @@ pub struct QuorumAtRisk {
 pub struct StatusRequest {
     #[prost(message, optional, tag = "1")]
     pub sender: ::core::option::Option<Sender>,
-    /// The sender leads, has committed a barrier without the receiver, and prepares its snapshot.
+    /// The sender leads, and has committed a barrier without the receiver.
     #[prost(bool, tag = "2")]
     pub has_barrier: bool,
+    /// Set if the sender leads, and would readmit the receiver.
+    #[prost(message, optional, tag = "3")]
+    pub offer: ::core::option::Option<Offer>,
+}
+/// What a leader knows of the snapshot for a readmission, before it writes that snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Offer {
+    /// The expected size of the file.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// The entry with the leader's newest list of members.
+    #[prost(message, optional, tag = "2")]
+    pub voters_since: ::core::option::Option<super::super::storage::v1::LogId>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {
@@ -548,6 +561,9 @@ pub struct StatusResponse {
     /// Members of an earlier version send none.
     #[prost(message, optional, tag = "7")]
     pub file_checks: ::core::option::Option<super::super::v1::FileChecks>,
+    /// Why the member would refuse the offered snapshot. Empty if it wouldn't.
+    #[prost(string, tag = "8")]
+    pub refusal: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareDisksRequest {

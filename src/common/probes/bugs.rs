@@ -187,6 +187,12 @@ bank! {
     RepairAsJoin = "repair-as-join",
     /// A member repairs itself however often its disk is damaged.
     RepairLoops = "repair-loops",
+    /// The leader begins no readmission while another one is under way.
+    ReadmissionsInTurn = "readmissions-in-turn",
+    /// The leader announces its barrier only until it has written the snapshot.
+    BarrierAnnouncedBriefly = "barrier-announced-briefly",
+    /// The leader writes a snapshot for a member that has refused the offer.
+    RefusedOfferIgnored = "refused-offer-ignored",
     /// A process works on a shard before the cluster has granted the shard's lock to that process.
     ShareBeforeGrant = "share-before-grant",
     /// A saga's worker records a run's progress without proving that it still owns the shard.

@@ -192,7 +192,7 @@ async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Resul
     };
     let request = StatusRequest {
         sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, ..Sender::default() }),
-        has_barrier: false,
+        ..StatusRequest::default()
     };
     within("an answer of the peer port", PeerClient::new(channel).status(request)).await.map(drop)
 }

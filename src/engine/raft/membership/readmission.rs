@@ -20,19 +20,30 @@
 //!
 //! The proof holds for any barrier that this leader proposed after the member last started. So when
 //! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
+//!
+//! A member on damaged files looks like an empty one to the leader. Each poll of a member carries
+//! an *offer*, so a member that would refuse the snapshot says so before the leader has written
+//! anything. No member's readmission waits for another's.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
-use futures::future::join_all;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
-use ringfence_core::Entry;
+use ringfence_core::{Entry, query::Stats};
 #[cfg(madsim)]
 use ringfence_probes::plant;
 use ringfence_proto::{
-    peer::{SnapshotStart, StatusResponse},
+    peer::{Offer, SnapshotStart, StatusResponse},
     storage::DiskRecord,
 };
+use ringfence_replica::Replica;
 
 use super::{
     participation::{Stage, stage_of},
@@ -58,7 +69,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for a snapshot before requesting one again. A snapshot that was already in
 /// progress may not cover the barrier.
 const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How often the leader tells a member that its snapshot is still being written.
+/// How often the leader tells a member that its readmission is still under way.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to readmit a member, unless the member restarts in
 /// between. It is long because each attempt may send the whole state.
@@ -77,21 +88,38 @@ struct Attempts {
 /// The leader's task that readmits members with empty disks.
 pub struct Readmission {
     pub parts: Arc<Parts>,
+    pub replica: Arc<Replica>,
 }
 
 impl Readmission {
     /// Runs until the member stops.
     pub async fn run(self) {
+        self.parts.stopping.run(self.check_members()).await;
+    }
+
+    /// Keeps one check running for each silent member.
+    async fn check_members(&self) -> Infallible {
         let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
-        while self.parts.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
+        let mut busy = BTreeSet::new();
+        let mut checks = FuturesUnordered::new();
+        loop {
+            let mut pause = pin!(Runtime::sleep(POLL_EVERY));
+            loop {
+                let (id, attempts): (u64, Option<Attempts>) = tokio::select! {
+                    biased;
+                    Some(checked) = checks.next() => checked,
+                    () = &mut pause => break,
+                };
+                busy.remove(&id);
+                failed.extend(attempts.map(|attempts| (id, attempts)));
+            }
+            #[cfg(madsim)]
+            plant!(ReadmissionsInTurn if !busy.is_empty() => continue);
             let Some(vote) = self.leading_vote() else { continue };
-            let check_member = |(id, addresses)| {
-                let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
-                async move { Some((id, check.await?)) }
-            };
-            let check = join_all(self.silent().into_iter().map(check_member));
-            let Some(checked) = self.parts.stopping.run(check).await else { return };
-            failed = checked.into_iter().flatten().collect();
+            for (id, addresses) in self.silent().into_iter().filter(|(id, _)| busy.insert(*id)) {
+                let earlier = failed.remove(&id).filter(|earlier| earlier.of.0 == vote);
+                checks.push(async move { (id, self.check_member(vote, id, addresses, earlier).await) });
+            }
         }
     }
 
@@ -112,10 +140,24 @@ impl Readmission {
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 
+    /// Describes the snapshot that a member would get.
+    fn offer(&self, has_barrier: bool) -> Offer {
+        let newest_bytes = self.parts.disk.snapshots.disk_bytes();
+        // The state may have shrunk since the newest snapshot, unless that was written for the
+        // barrier. An estimate that is too low costs one snapshot, which corrects it.
+        let state_bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);
+        Offer {
+            bytes: if has_barrier { newest_bytes } else { newest_bytes.min(state_bytes) },
+            voters_since: membership(&self.parts.raft).log_id().as_ref().map(codec::log_id_to),
+        }
+    }
+
     /// Returns the member's status if it awaits readmission: its disk is empty, or was restored
-    /// from the same backup as this cluster.
-    async fn awaiting(&self, id: u64, addresses: &Addresses) -> Option<StatusResponse> {
-        let status = self.parts.call(id, &addresses.peer).ask_status().await.ok()?;
+    /// from the same backup as this cluster. With `has_barrier`, a damaged member goes on waiting.
+    async fn awaiting(&self, id: u64, addresses: &Addresses, has_barrier: bool) -> Option<StatusResponse> {
+        let can_commit = self.leading_vote().is_some() && !self.parts.eligibility.is_cut_off();
+        let member = self.parts.call(id, &addresses.peer);
+        let status = member.offer_readmission(self.offer(has_barrier), has_barrier && can_commit).await.ok()?;
         match stage_of(status.stage) {
             Stage::Blank => Some(status),
             Stage::Restored if status.backup == self.parts.participation.backup() => Some(status),
@@ -132,7 +174,10 @@ impl Readmission {
         addresses: Addresses,
         failed: Option<Attempts>,
     ) -> Option<Attempts> {
-        let Some(StatusResponse { start, .. }) = self.awaiting(id, &addresses).await else { return failed };
+        let has_barrier = failed.is_some_and(|failed| failed.barrier.is_some());
+        let Some(StatusResponse { start, refusal, .. }) = self.awaiting(id, &addresses, has_barrier).await else {
+            return failed;
+        };
         let mut attempts = failed.filter(|failed| failed.of == (vote, start)).unwrap_or_else(|| {
             tracing::info!(member = id, "the member doesn't take part yet; it is sent a snapshot first");
             Attempts { of: (vote, start), barrier: None, pause: POLL_EVERY, not_before: Instant::now() }
@@ -140,15 +185,19 @@ impl Readmission {
         if Instant::now() < attempts.not_before {
             return Some(attempts);
         }
-        match self.readmit(id, &addresses, &mut attempts).await {
+        let is_refused = !refusal.is_empty();
+        #[cfg(madsim)]
+        plant!(RefusedOfferIgnored => let is_refused = false);
+        match if is_refused { Err(refusal) } else { self.readmit(id, &addresses, &mut attempts).await } {
             Ok(upto) => {
                 tracing::info!(member = id, upto, "the member has everything, and takes part");
                 None
             }
             Err(why) => {
-                // Back off only if a barrier exists. Without a barrier no snapshot was sent, so a
-                // retry is cheap, and the cluster may need this member urgently.
-                let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
+                // A barrier that didn't commit is cheap to retry, and the cluster may need this
+                // member urgently.
+                let backs_off = is_refused || attempts.barrier.is_some();
+                let pause = if backs_off { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
                 tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
                 Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
             }
@@ -158,30 +207,33 @@ impl Readmission {
     /// Makes one attempt to readmit the member. Returns the last index of the snapshot that the
     /// member received.
     async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
-        let (vote, start) = attempts.of;
         #[cfg(madsim)]
         plant!(ReadmittedWithoutBarrier if self.readmit_at_once(id, addresses, attempts.of).await? => return Ok(0));
-        let kept = match attempts.barrier {
-            Some(barrier) => self.newest_with(barrier).await?.map(|snapshot| (barrier, snapshot)),
-            None => None,
+        let barrier = match attempts.barrier {
+            Some(barrier) => barrier,
+            None => *attempts.barrier.insert(self.barrier(attempts.of.0).await?),
         };
-        let (barrier, snapshot) = match kept {
-            Some(kept) => kept,
-            None => {
-                let barrier = *attempts.barrier.insert(self.barrier(vote).await?);
-                let snapshot = tokio::select! {
-                    biased;
-                    snapshot = self.snapshot_with(barrier) => snapshot?,
-                    never = self.keep_announcing_barrier(id, addresses) => match never {},
-                };
-                (barrier, snapshot)
-            }
-        };
+        tokio::select! {
+            biased;
+            sent = self.send_covering(barrier, id, addresses, attempts.of) => sent,
+            never = self.keep_announcing_barrier(id, addresses) => match never {},
+        }
+    }
+
+    /// Sends the member a snapshot that covers the barrier, and returns its last index.
+    async fn send_covering(
+        &self,
+        barrier: LogId,
+        id: u64,
+        addresses: &Addresses,
+        (vote, start): (Vote, u64),
+    ) -> Result<u64, String> {
+        let snapshot = self.snapshot_with(barrier).await?;
         // Don't send a snapshot with a later leader's entries under this leader's vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
         let last = last.ok_or("another member is now the leader")?;
         // Ask again: the member may have got its former disk back, and committed the barrier.
-        let status = self.awaiting(id, addresses).await.filter(|status| status.start == start);
+        let status = self.awaiting(id, addresses, true).await.filter(|status| status.start == start);
         let disk = status.ok_or("the member has restarted, or doesn't answer")?.disk;
         self.parts.publish_disk(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
         self.send(id, addresses, vote, snapshot, start).await?;
@@ -232,25 +284,23 @@ impl Readmission {
         of_vote.then_some(barrier).ok_or_else(|| "this member now leads in another term".to_owned())
     }
 
-    /// A member on damaged files exits unless it hears of its barrier.
+    /// A member on damaged files exits unless it hears of its barrier. Writing, verifying and
+    /// sending the snapshot may each take long.
     async fn keep_announcing_barrier(&self, id: u64, addresses: &Addresses) -> Infallible {
         loop {
             Runtime::sleep(ANNOUNCE_EVERY).await;
-            self.parts.call(id, &addresses.peer).announce_barrier().await;
+            #[cfg(madsim)]
+            plant!(BarrierAnnouncedBriefly if self.parts.transfers.is_readmitting(id) => continue);
+            self.awaiting(id, addresses, true).await;
         }
-    }
-
-    /// Returns the newest snapshot, if it includes the entry `barrier`.
-    async fn newest_with(&self, barrier: LogId) -> Result<Option<Snapshot>, String> {
-        let newest = self.parts.raft.get_snapshot().await.map_err(|error| error.to_string())?;
-        Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
     }
 
     /// Returns a snapshot that covers the barrier, and has one built if necessary.
     async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
         let raft = &self.parts.raft;
         loop {
-            if let Some(newest) = self.newest_with(barrier).await? {
+            let newest = raft.get_snapshot().await.map_err(|error| error.to_string())?;
+            if let Some(newest) = newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)) {
                 return Ok(newest);
             }
             self.parts.administrator.expect_leader().map_err(|error| error.to_string())?;

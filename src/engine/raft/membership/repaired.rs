@@ -1,18 +1,24 @@
-//! The part of a [repair](crate::storage::repair) that involves the other members.
+//! A member's side of its readmission: whether it has room, and the part of a
+//! [repair](crate::storage::repair) that involves the other members.
 
 use std::{sync::Arc, time::Duration};
 
 use openraft_rt::AsyncRuntime;
 use ringfence_consensus::AlarmKind;
+use ringfence_proto::peer::Offer;
 use ringfence_replica::blocking;
 use tonic::Status;
 
 use super::parts::Parts;
 use crate::{
     alarms::alarm,
+    codec,
     failure::{Ending, Stop},
     runtime::Runtime,
-    storage::repair::waiting::{LOG_BYTES, Repair},
+    storage::repair::{
+        rules::Refusal,
+        waiting::{LOG_BYTES, Repair},
+    },
     types::SnapshotMeta,
 };
 
@@ -45,14 +51,38 @@ impl Parts {
         }
     }
 
-    /// Replaces the damaged files with empty ones, now that a leader sends the snapshot `sent` of
-    /// this many bytes to readmit this member.
+    /// Whether the snapshot that readmits this member fits on its disk. It may use the reserve,
+    /// because a full member that votes helps the cluster more than one that waits.
+    pub fn has_room_to_return(&self, snapshot_bytes: u64) -> bool {
+        let log_bytes = if self.disk.waiting_repair().is_some() { LOG_BYTES } else { 0 };
+        self.disk.free_space.holds_using_reserve(snapshot_bytes.saturating_add(log_bytes))
+    }
+
+    /// Answers a leader's poll, of which an earlier version sends only `has_barrier`.
+    ///
+    /// # Errors
+    /// The reason why this member would refuse the snapshot.
+    pub fn consider(&self, offer: Option<Offer>, has_barrier: bool) -> Result<(), String> {
+        let repair = self.disk.waiting_repair();
+        if let Some(Offer { bytes, voters_since }) = offer {
+            let has_room = self.has_room_to_return(bytes);
+            let voters_since = voters_since.as_ref().map(codec::log_id_from);
+            repair.map_or(Ok(()), |repair| repair.consider(voters_since, has_room)).map_err(keeps_files)?;
+            if !has_room {
+                return Err(format!("the member's disk has no room for a snapshot of {bytes} bytes"));
+            }
+        }
+        repair.filter(|_| has_barrier).inspect(|repair| repair.heard_of_barrier());
+        Ok(())
+    }
+
+    /// Replaces the damaged files with empty ones, now that a leader sends the snapshot `sent` to
+    /// readmit this member.
     ///
     /// # Errors
     /// If the files stay, or the disk fails.
-    pub async fn leave_damaged_files(self: &Arc<Self>, sent: SnapshotMeta, bytes: u64) -> Result<(), Status> {
+    pub async fn leave_damaged_files(self: &Arc<Self>, sent: SnapshotMeta, has_room: bool) -> Result<(), Status> {
         let Some(repair) = self.disk.waiting_repair().cloned() else { return Ok(()) };
-        let has_room = self.disk.free_space.holds(bytes.saturating_add(LOG_BYTES));
         let (parts, identity) = (self.clone(), self.disk.identity.get().await);
         // This goes on even if the leader's call ends.
         let replace = move || {
@@ -60,6 +90,10 @@ impl Parts {
             replaced.inspect_err(|error| parts.failure.set_by_disk("the damaged files can't be replaced", error))
         };
         let replaced = blocking(replace).await.flatten().map_err(|error| Status::internal(error.to_string()))?;
-        replaced.map_err(|why| Status::resource_exhausted(format!("the member keeps its damaged files, because {why}")))
+        replaced.map_err(|why| Status::resource_exhausted(keeps_files(why)))
     }
+}
+
+fn keeps_files(why: Refusal) -> String {
+    format!("the member keeps its damaged files, because {why}")
 }

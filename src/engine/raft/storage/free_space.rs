@@ -98,10 +98,15 @@ impl FreeSpace {
         self.free_bytes() >= self.reserve.saturating_add(bytes)
     }
 
+    /// Like [`FreeSpace::holds`], but only an eighth of the reserve must stay free.
+    pub fn holds_using_reserve(&self, bytes: u64) -> bool {
+        self.free_bytes() >= bytes.saturating_add(self.reserve / 8)
+    }
+
     /// Whether this member may write a snapshot of this size.
     pub fn holds_snapshot(&self, bytes: u64) -> bool {
         let is_lent = self.is_lent.load(Ordering::Acquire);
-        self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.reserve / 8))
+        self.holds(bytes) || (is_lent && self.holds_using_reserve(bytes))
     }
 
     /// Like [`FreeSpace::holds_snapshot`], for a snapshot that begins now. That ends a loan,

@@ -71,7 +71,7 @@ async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
     let record = DiskRecord { node: 1, disk: 1, since: Some(LogId { term: 100, node: 2, index: 100 }) };
     let status = |instance| StatusRequest {
         sender: Some(Sender { instance, to_disk: Some(record), ..pool.sender(1) }),
-        has_barrier: false,
+        ..StatusRequest::default()
     };
     assert!(client.status(status(0)).await.is_err());
     assert!(client.share_disks(ShareDisksRequest { sender: Some(pool.sender(1)), disks: vec![record] }).await.is_err());

@@ -76,24 +76,37 @@ impl AtStart<'_> {
     }
 }
 
+/// Checks what a member can know before the leader writes a snapshot. `offered` is the entry with
+/// the leader's list of members.
+pub fn allows_offer(file: &pb::MemberFile, offered: Option<LogId>, has_room: bool) -> Result<(), Refusal> {
+    let voters_since = file.voters_since.as_ref().map(codec::log_id_from);
+    #[cfg(madsim)]
+    plant!(FormerMembersRepair => let voters_since = None);
+    if index(offered) < index(voters_since) {
+        return Err(Refusal::FormerMembers);
+    }
+    has_room.then_some(()).ok_or(Refusal::NoRoom)
+}
+
 /// Checks that a leader's snapshot may replace the damaged files. `committed` is the last entry
 /// that those files show as committed. The snapshot includes the barrier, which a true leader has
 /// proposed after that entry.
 pub fn allows_replacing(file: &pb::MemberFile, committed: Option<LogId>, sent: &SnapshotMeta) -> Result<(), Refusal> {
-    let index = |id: Option<LogId>| id.map(|id| id.index);
-    let voters_since = file.voters_since.as_ref().map(codec::log_id_from);
-    #[cfg(madsim)]
-    plant!(FormerMembersRepair => let voters_since = None);
     #[cfg(madsim)]
     plant!(RepairIgnoresCommit => let committed = None);
-    let sent_voters = &sent.last_membership;
-    if index(*sent_voters.log_id()) < index(voters_since) || sent_voters.voter_ids().all(|voter| voter == file.node) {
+    // A lack of room must not hide a rollback, so the caller checks the room afterwards.
+    allows_offer(file, *sent.last_membership.log_id(), true)?;
+    if sent.last_membership.voter_ids().all(|voter| voter == file.node) {
         return Err(Refusal::FormerMembers);
     }
     if sent.last_log_id <= committed || index(sent.last_log_id) <= index(committed) {
         return Err(Refusal::LeaderLacksCommit);
     }
     Ok(())
+}
+
+fn index(id: Option<LogId>) -> Option<u64> {
+    id.map(|id| id.index)
 }
 
 #[cfg(test)]

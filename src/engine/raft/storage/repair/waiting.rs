@@ -83,10 +83,25 @@ impl Repair {
         self.is_waiting.load(Ordering::Acquire)
     }
 
-    /// Goes on waiting for a leader's snapshot, which may take long to write.
+    /// Goes on waiting for a leader's snapshot, which may take long to arrive.
     pub fn heard_of_barrier(&self) {
-        if let (deadline, Refusal::NoBarrier) = &mut *self.deadline.lock() {
-            *deadline = Some(Instant::now() + PATIENCE);
+        self.unless_final(|deadline| *deadline = (Some(Instant::now() + PATIENCE), Refusal::NoBarrier));
+    }
+
+    /// Judges a leader's offer, whose list of members dates from the entry `voters_since`. After a
+    /// refusal the member waits out its patience: room may appear, or the true leader may call.
+    pub fn consider(&self, voters_since: Option<LogId>, has_room: bool) -> Result<(), Refusal> {
+        rules::allows_offer(&self.file, voters_since, has_room).inspect_err(|refusal| self.note(refusal))
+    }
+
+    fn note(&self, refusal: &Refusal) {
+        self.unless_final(|(_, reason)| reason.clone_from(refusal));
+    }
+
+    fn unless_final(&self, change: impl FnOnce(&mut (Option<Instant>, Refusal))) {
+        let mut deadline = self.deadline.lock();
+        if deadline.1 != Refusal::LeaderLacksCommit {
+            change(&mut deadline);
         }
     }
 
@@ -116,21 +131,17 @@ impl Repair {
         }
         let earlier = Some(self.deadline.lock().1.clone()).filter(|refusal| *refusal == Refusal::LeaderLacksCommit);
         let allowed = earlier.map_or_else(|| rules::allows_replacing(&self.file, self.committed, sent), Err);
-        if let Err(refusal) = allowed.and(has_room.then_some(()).ok_or(Refusal::NoRoom)) {
+        if let Err(refusal) = allowed.and_then(|()| self.consider(*sent.last_membership.log_id(), has_room)) {
             return self.refuse(&refusal, member_file).map(|()| Err(refusal));
         }
         self.move_files(member_file, identity).map(Ok)
     }
 
     fn refuse(&self, refusal: &Refusal, member_file: &MemberFile) -> io::Result<()> {
-        let deadline = match refusal {
-            // The true leader may still call.
-            Refusal::FormerMembers => self.deadline.lock().0,
-            _ => Some(Instant::now()),
-        };
-        *self.deadline.lock() = (deadline, refusal.clone());
+        self.note(refusal);
         // The leader's log grows, and would soon hide the rollback.
         if *refusal == Refusal::LeaderLacksCommit {
+            self.deadline.lock().0 = Some(Instant::now());
             member_file.note_repair(pb::Repair { step: Step::Refused.into(), ..pb::Repair::default() })?;
         }
         Ok(())

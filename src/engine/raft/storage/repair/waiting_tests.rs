@@ -1,21 +1,42 @@
 use tokio::time::advance;
 
 use super::*;
-use crate::{storage::held::Held, tests::fixtures::scratch};
+use crate::{
+    storage::held::Held,
+    tests::fixtures::{log_id, scratch},
+};
 
-#[tokio::test(start_paused = true)]
-async fn news_of_a_barrier_renew_the_patience() {
-    let directory = scratch();
-    let repair = Repair {
-        flaw: Flaw::new(directory.path(), "it is damaged"),
+fn waiting(directory: &std::path::Path) -> Repair {
+    Repair {
+        flaw: Flaw::new(directory, "it is damaged"),
         standby: Arc::default(),
-        home: Held::open(directory.path()).unwrap(),
-        file: pb::MemberFile::default(),
+        home: Held::open(directory).unwrap(),
+        file: pb::MemberFile { voters_since: Some(codec::log_id_to(&log_id(2, 50))), ..Default::default() },
         committed: None,
         is_waiting: AtomicBool::new(true),
         moving: Mutex::default(),
         deadline: Mutex::new((None, Refusal::NoBarrier)),
-    };
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_offer_names_the_reason_but_a_later_barrier_still_counts() {
+    let directory = scratch();
+    for (since, has_room, refusal) in [(49, true, Refusal::FormerMembers), (50, false, Refusal::NoRoom)] {
+        let repair = waiting(directory.path());
+        assert_eq!(repair.consider(Some(log_id(2, since)), has_room), Err(refusal.clone()));
+        assert!(repair.has_failed().is_none());
+        advance(PATIENCE).await;
+        assert!(repair.has_failed().unwrap().to_string().contains(&refusal.to_string()));
+        repair.heard_of_barrier();
+        assert!(repair.has_failed().is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn news_of_a_barrier_renew_the_patience() {
+    let directory = scratch();
+    let repair = waiting(directory.path());
     for _ in 0..3 {
         assert!(repair.has_failed().is_none());
         repair.heard_of_barrier();
