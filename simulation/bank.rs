@@ -61,6 +61,9 @@ impl Expected {
             Bug::RepairIgnoresCommit => Some("damaged-beside-rollback"),
             Bug::RepairAsJoin => Some("damaged-beside-old-sender"),
             Bug::RepairLoops => Some("damaged-twice"),
+            Bug::ReadmissionsInTurn | Bug::BarrierAnnouncedBriefly => Some("damaged-pair"),
+            Bug::RefusedOfferIgnored => Some("damaged-without-room"),
+            Bug::RestoredMinorityFounds | Bug::RestoredRivalIgnored => Some("restore-behind-partition"),
             _ => None,
         }
     }
@@ -216,6 +219,8 @@ pub const EXPECTED: &[Expected] = expected! {
     StandsOncePerTerm, Calm, true, ["scenario"];
     ReplacedDiskVotes, Calm, true, ["scenario"];
     EachRestoreFounds, Calm, true, ["scenario"];
+    RestoredMinorityFounds, Calm, true, ["scenario"];
+    RestoredRivalIgnored, Calm, true, ["scenario"];
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"];
     RedisEndNotCompared, Redis, true, ["redis_linearizable"];
     RedisTokenKept, Redis, false, ["redis_tokens"];

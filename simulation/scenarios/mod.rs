@@ -137,9 +137,15 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "restore-everywhere",
-        about: "a backup is restored on every member; they start together, in turn, or cut off from each other",
+        about: "a backup is restored on every member; they start together, in turn, or with a different backup",
         plan: three_servers,
         script: |world| Box::pin(restore_everywhere::script(world)),
+    },
+    Scenario {
+        name: "restore-behind-partition",
+        about: "restored members that don't reach each other found at most one cluster",
+        plan: three_servers,
+        script: |world| Box::pin(restore_everywhere::behind_partition(world)),
     },
     Scenario {
         name: "former-disk",

@@ -1,18 +1,20 @@
-//! An operator restores a backup on every member, four times over. The members start together; in
-//! turn, with a power cut; with one of them cut off; and with one different backup.
+//! An operator restores a backup on every member. The members start together; in turn, with a power
+//! cut; with one different backup; or behind a partition.
 //!
-//! Among members that reach each other, a lock has one owner. The seed draws the order and the
-//! times of the starts, and each member's revision jump.
+//! A lock has one owner. The seed draws the order and the times of the starts, and each member's
+//! revision jump.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use madsim::rand::random;
-use ringfence_consensus::AlarmKind;
 use tokio::time::sleep;
 
-use super::steps::{ABOVE, DEADLINE, agreed, alarm, backup, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, agreed, backup, said, same_state};
 use crate::world::{Kept, Machine, Setup, World, client, until};
+
+/// Far longer than a restored member listens for silent ones.
+const LONG_WAIT: Duration = Duration::from_secs(15);
 
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
@@ -22,8 +24,16 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let file = world.on_client(ABOVE, backup(all)).await?;
     together(&world, restore_all(&world, &file)?).await?;
     in_turn(&world, restore_all(&world, &file)?).await?;
-    meeting_later(&world, restore_all(&world, &file)?).await?;
     with_different_backup(&world, restore_all(&world, &file)?, &older).await
+}
+
+pub(super) async fn behind_partition(world: World) -> Result<(), String> {
+    let all = world.servers();
+    world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    let file = world.on_client(ABOVE, backup(all)).await?;
+    all_apart(&world, restore_all(&world, &file)?).await?;
+    one_apart(&world, restore_all(&world, &file)?).await?;
+    sharing_a_witness(&world, restore_all(&world, &file)?).await
 }
 
 async fn together(world: &World, order: [u64; 3]) -> Result<(), String> {
@@ -36,7 +46,7 @@ async fn together(world: &World, order: [u64; 3]) -> Result<(), String> {
 
 async fn in_turn(world: &World, order: [u64; 3]) -> Result<(), String> {
     world.boot(order[0]);
-    until_true("the lone member to serve", || world.takes_part(order[0])).await?;
+    expect_waiting(world, &order[..1]).await?;
     for id in &order[1..] {
         world.boot(*id);
         up_to_ms(700).await;
@@ -46,18 +56,50 @@ async fn in_turn(world: &World, order: [u64; 3]) -> Result<(), String> {
     one_cluster(world).await
 }
 
-async fn meeting_later(world: &World, order: [u64; 3]) -> Result<(), String> {
-    let [apart, others @ ..] = order;
-    world.links(&[Machine::Server(apart)], &others.map(Machine::Server), false);
-    for id in order {
-        world.boot(id);
-        until_true("the member to serve", || world.takes_part(id)).await?;
+async fn all_apart(world: &World, order: [u64; 3]) -> Result<(), String> {
+    for place in 0..order.len() {
+        cut(world, order[place], &order[place + 1..]);
+        world.boot(order[place]);
     }
-    voters(world, others[0], 2).await?;
+    expect_waiting(world, &order).await?;
     world.heal_network();
-    alarm(world, apart, AlarmKind::Quarantined).await?;
-    one_owner(world, "after the meeting").await?;
-    rejoin(world, apart).await
+    one_cluster(world).await
+}
+
+async fn one_apart(world: &World, order: [u64; 3]) -> Result<(), String> {
+    let [apart, others @ ..] = order;
+    cut(world, apart, &others);
+    order.into_iter().for_each(|id| _ = world.boot(id));
+    voters(world, others[0], 2).await?;
+    expect_waiting(world, &[apart]).await?;
+    world.heal_network();
+    one_cluster(world).await
+}
+
+/// Two restored members reach only an empty one, so each is part of a majority.
+async fn sharing_a_witness(world: &World, order: [u64; 3]) -> Result<(), String> {
+    let [one, other, witness] = order;
+    world.reset(witness, Setup::Restored { joins: false });
+    cut(world, one, &[other]);
+    order.into_iter().for_each(|id| _ = world.boot(id));
+    sleep(LONG_WAIT).await;
+    if world.takes_part(one) && world.takes_part(other) {
+        return Err(format!("servers {one} and {other} have each founded a cluster"));
+    }
+    world.heal_network();
+    one_cluster(world).await
+}
+
+fn cut(world: &World, one: u64, others: &[u64]) {
+    others.iter().for_each(|other| world.links(&[Machine::Server(one)], &[Machine::Server(*other)], false));
+}
+
+async fn expect_waiting(world: &World, servers: &[u64]) -> Result<(), String> {
+    sleep(LONG_WAIT).await;
+    match servers.iter().find(|id| world.takes_part(**id)) {
+        Some(id) => Err(format!("server {id} has founded a cluster without a majority")),
+        None => Ok(()),
+    }
 }
 
 async fn with_different_backup(world: &World, order: [u64; 3], older: &[u8]) -> Result<(), String> {
@@ -70,7 +112,7 @@ async fn with_different_backup(world: &World, order: [u64; 3], older: &[u8]) -> 
     sleep(Duration::from_secs(3)).await;
     // The member must remember the refusal, even if it restarts and reaches nobody.
     world.kill(odd, Kept::Nothing);
-    world.links(&[Machine::Server(odd)], &[first, second].map(Machine::Server), false);
+    cut(world, odd, &[first, second]);
     world.boot(odd);
     sleep(Duration::from_secs(5)).await;
     if world.takes_part(odd) {

@@ -31,7 +31,7 @@ pub enum Setup {
     },
     /// The server belongs to a cluster of another name, which was restored from a backup.
     Restored {
-        /// True if the server joins that cluster, and false if its own disk was restored.
+        /// True if the server has `join`, and false if it lists the world's first servers.
         joins: bool,
     },
 }
@@ -44,7 +44,9 @@ impl Setup {
             return;
         }
         settings.join = matches!(self, Self::FormerDisk | Self::Restored { joins: true });
-        settings.members = vec![member(id)];
+        if !matches!(self, Self::Restored { .. }) {
+            settings.members = vec![member(id)];
+        }
         settings.zookeeper.listen = None;
         settings.redis.listen = None;
         if matches!(self, Self::FormerDisk | Self::HiddenTwin | Self::Twin { serves_clients: false }) {

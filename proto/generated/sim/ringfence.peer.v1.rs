@@ -597,6 +597,9 @@ pub struct Standing {
     /// The voters are more than half of all members that this member lists.
     #[prost(bool, tag = "4")]
     pub has_most: bool,
+    /// The restored or serving members that this member has heard from since its start.
+    #[prost(uint64, repeated, tag = "5")]
+    pub has_met: ::prost::alloc::vec::Vec<u64>,
 }
 /// A member's state hash after it applied the entry at an index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

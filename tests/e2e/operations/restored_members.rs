@@ -50,12 +50,15 @@ async fn members_that_start_together_or_in_turn_form_one_cluster() {
 
     // Member 1 was restored before the founder, and member 3 after it, at a higher revision.
     let in_turn = restored([BACKUP; 3]).await;
-    in_turn.revive(2).await;
-    in_turn.raw(2).put("k", "while alone").await.unwrap();
+    in_turn.spawn([2]);
+    let said = refuses(&in_turn, 2, "waits for a majority").await;
+    assert!(said.contains("members 1, 3"), "{said}");
+    in_turn.spawn([3]);
+    until("a write", async || in_turn.raw(2).put("k", "without member 1").await).await;
+    in_turn.spawn([1]);
     for id in [3, 1] {
-        in_turn.node(id).spawn().unwrap();
         let found = until("the member to join", async || in_turn.raw(id).get("k").await).await;
-        assert_eq!(found.as_deref(), Some("while alone"));
+        assert_eq!(found.as_deref(), Some("without member 1"));
     }
     assert_one_cluster(&in_turn).await;
 }
@@ -63,13 +66,17 @@ async fn members_that_start_together_or_in_turn_form_one_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_younger_of_two_clusters_stops_and_a_different_backup_is_refused() {
     let cluster = restored([BACKUP, BACKUP, OTHER_BACKUP]).await;
+    // Member 3 completes the majority of each founder, and loses its disk in between.
+    cluster.spawn([3]);
     cluster.revive(2).await;
     cluster.raw(2).put("k", "first").await.unwrap();
-    cluster.node(2).kill().await.unwrap();
+    cluster.kill([2, 3]).await;
+    std::fs::remove_dir_all(cluster.node(3).data()).unwrap();
+    cluster.restore(3, OTHER_BACKUP).await;
+    cluster.spawn([3]);
     cluster.revive(1).await;
     cluster.node(2).spawn().unwrap();
     refuses(&cluster, 1, "member 2 serves another cluster").await;
-    cluster.node(3).spawn().unwrap();
     let said = refuses(&cluster, 3, "different backup").await;
     assert!(said.contains(BACKUP) && said.contains(OTHER_BACKUP), "{said}");
 

@@ -2,6 +2,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_proto::{peer::Standing, storage::Origin};
 
 use crate::membership::participation::{Stage, stage_of};
@@ -17,6 +19,11 @@ pub enum Next {
     Refuse(u64),
     /// Wait, because a cluster exists whose members don't answer.
     AwaitCluster,
+    /// Wait, because the silent members could found the cluster too.
+    AwaitMajority,
+    /// Wait, because this silent member has asked the same majority, and may have founded the
+    /// cluster.
+    AwaitRival(u64),
 }
 
 fn stage(standing: &Standing) -> Stage {
@@ -33,24 +40,47 @@ pub fn proves_cluster(standing: &Standing) -> bool {
         || standing.origin.as_ref().is_some_and(|origin| origin.has_seen_cluster)
 }
 
+/// Whether this member has founded a cluster, or may still do so.
+pub fn has_state(standing: &Standing) -> bool {
+    matches!(stage(standing), Stage::Restored | Stage::TakesPart)
+}
+
+/// The result of one round of calls to the other listed members.
+pub struct Round {
+    pub answers: usize,
+    pub silent: Vec<u64>,
+}
+
 /// Chooses the next step of the restored member `id`. `heard` holds the last standing of each other
 /// member, even if that member is silent now: it may have founded the cluster since.
-pub fn next(id: u64, own: &Origin, heard: &BTreeMap<u64, Standing>, all_answer: bool) -> Next {
+///
+/// Two majorities share a member, which tells its later caller of the earlier one. So two members
+/// that don't reach each other don't both found a cluster.
+pub fn next(id: u64, own: &Origin, heard: &BTreeMap<u64, Standing>, round: &Round) -> Next {
     let may_found = |standing| stage(standing) == Stage::Restored && founding(standing) == 0;
     let serving = heard.iter().find(|(_, standing)| stage(standing) == Stage::TakesPart);
     if let Some((other, standing)) = serving.or_else(|| heard.range(..id).find(|(_, standing)| may_found(standing))) {
         let is_same = standing.origin.as_ref().is_some_and(|origin| origin.backup == own.backup);
         return if is_same { Next::Follow(*other) } else { Next::Refuse(*other) };
     }
+    let has_majority = 1 + round.answers > round.silent.len();
+    #[cfg(madsim)]
+    plant!(RestoredMinorityFounds => let has_majority = true);
+    let mut met = heard.values().flat_map(|standing| &standing.has_met);
+    let rival = met.find(|other| **other != id && !heard.contains_key(other));
+    #[cfg(madsim)]
+    plant!(RestoredRivalIgnored => let rival = None::<&u64>);
     // An interrupted readmission may have overwritten the restored state.
     if own.founding != 0 {
         Next::AwaitCluster
-    } else if all_answer {
+    } else if round.silent.is_empty() {
         Next::Found
     } else if own.has_seen_cluster || heard.values().any(proves_cluster) {
         Next::AwaitCluster
+    } else if !has_majority {
+        Next::AwaitMajority
     } else {
-        Next::FoundLater
+        rival.map_or(Next::FoundLater, |rival| Next::AwaitRival(*rival))
     }
 }
 
@@ -88,19 +118,38 @@ mod tests {
             (3, Stage::TakesPart, 8, Next::Refuse(3)),
             (3, Stage::TakesPart, 0, Next::Refuse(3)),
         ] {
-            assert_eq!(next(2, &origin(7), &[(other, standing(stage, backup))].into(), true), expected);
+            assert_eq!(next(2, &origin(7), &[(other, standing(stage, backup))].into(), &round(1, &[])), expected);
         }
     }
 
+    fn round(answers: usize, silent: &[u64]) -> Round {
+        Round { answers, silent: silent.to_vec() }
+    }
+
     #[test]
-    fn silence_is_enough_only_while_nobody_has_seen_a_cluster() {
-        let (nobody, seen) = (BTreeMap::new(), Origin { has_seen_cluster: true, ..origin(7) });
-        assert_eq!(next(1, &origin(7), &nobody, false), Next::FoundLater);
-        assert_eq!(next(1, &seen, &nobody, false), Next::AwaitCluster);
+    fn only_a_majority_that_knows_of_no_rival_founds() {
+        let nobody = BTreeMap::new();
+        assert_eq!(next(1, &origin(7), &nobody, &round(0, &[])), Next::Found, "it lists only itself");
+        assert_eq!(next(1, &origin(7), &nobody, &round(0, &[2])), Next::AwaitMajority);
+        assert_eq!(next(1, &origin(7), &nobody, &round(0, &[2, 3])), Next::AwaitMajority);
+        let empty = |has_met| BTreeMap::from([(3, Standing { has_met, ..standing(Stage::Blank, 0) })]);
+        assert_eq!(next(1, &origin(7), &empty(vec![1]), &round(1, &[2])), Next::FoundLater);
+        assert_eq!(next(1, &origin(7), &empty(vec![1]), &round(1, &[2, 4])), Next::AwaitMajority);
+        let mut heard = empty(vec![1, 2]);
+        assert_eq!(next(1, &origin(7), &heard, &round(1, &[2])), Next::AwaitRival(2));
+        heard.insert(2, standing(Stage::Restored, 7));
+        assert_eq!(next(1, &origin(7), &heard, &round(1, &[2])), Next::FoundLater, "member 2 follows this one");
+    }
+
+    #[test]
+    fn a_majority_is_enough_only_while_nobody_has_seen_a_cluster() {
+        let seen = Origin { has_seen_cluster: true, ..origin(7) };
+        let empty = [(3, standing(Stage::Blank, 0))].into();
+        assert_eq!(next(1, &seen, &empty, &round(1, &[2])), Next::AwaitCluster);
         let witness = [(3, Standing { origin: Some(seen.clone()), ..standing(Stage::Restored, 7) })].into();
-        assert_eq!(next(1, &origin(7), &witness, false), Next::AwaitCluster);
-        assert_eq!(next(1, &seen, &witness, true), Next::Found, "that cluster is gone");
-        assert_eq!(next(1, &Origin { founding: 5, ..seen }, &witness, true), Next::AwaitCluster);
+        assert_eq!(next(1, &origin(7), &witness, &round(1, &[2])), Next::AwaitCluster);
+        assert_eq!(next(1, &seen, &witness, &round(1, &[])), Next::Found, "that cluster is gone");
+        assert_eq!(next(1, &Origin { founding: 5, ..seen }, &witness, &round(1, &[])), Next::AwaitCluster);
     }
 
     #[test]

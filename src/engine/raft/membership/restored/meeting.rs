@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use ringfence_consensus::Member;
 use ringfence_proto::{peer::Standing, storage::Origin};
 
-use super::choice::{self, Next};
+use super::choice::{self, Next, Round};
 use crate::{
     alarms::named,
     membership::{participation::Stage, parts::Parts, sender_check::Admission},
@@ -26,8 +26,8 @@ use crate::{
 
 /// The pause between two rounds of calls. Two clusters that meet both serve until the next round.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A member that follows another reports that only after this time. Until then clients wait for it,
-/// as during any normal start.
+/// A member that waits for others reports that only after this time. Until then clients wait for
+/// it, as during any normal start.
 const QUIET_FOR: Duration = Duration::from_secs(5);
 
 /// Finds the other restored members.
@@ -104,24 +104,30 @@ impl Meeting {
 
     fn standing(&self) -> Standing {
         let participation = &self.parts.participation;
-        let founded = self.known.lock().founded.clone();
+        let (founded, has_met) = {
+            let known = self.known.lock();
+            let met = known.heard.iter().filter(|(_, standing)| choice::has_state(standing));
+            (known.founded.clone(), met.map(|(id, _)| *id).collect())
+        };
         let (stage, origin) = match participation.stage() {
             Stage::Restored if founded.is_some() => (Stage::TakesPart, founded),
             stage => (stage, participation.origin()),
         };
         let voters = self.parts.administrator.voters().len();
         let has_most = 2 * voters > 1 + self.others().len();
-        Standing { stage: stage.into(), origin, voters: voters as u64, has_most }
+        Standing { stage: stage.into(), origin, voters: voters as u64, has_most, has_met }
     }
 
-    /// Calls all other members, and returns those that don't answer.
-    async fn ask_all(&self) -> Vec<u64> {
+    /// Calls all other members.
+    async fn ask_all(&self) -> Round {
         let ask = |(to, address): (u64, String)| async move {
             let Some(standing) = self.parts.call(to, &address).meet(self.standing()).await else { return Some(to) };
             self.hear(to, standing);
             None
         };
-        join_all(self.others().into_iter().map(ask)).await.into_iter().flatten().collect()
+        let asked = join_all(self.others().into_iter().map(ask)).await;
+        let silent: Vec<u64> = asked.iter().flatten().copied().collect();
+        Round { answers: asked.len() - silent.len(), silent }
     }
 
     /// Notes another member's standing, and stops serving if its cluster takes precedence.
@@ -142,26 +148,27 @@ impl Meeting {
     }
 
     /// Founds the cluster if that is this member's turn, and otherwise reports what it waits for.
-    async fn found_or_wait(&self, silent: &[u64], waited: Duration) -> io::Result<()> {
+    async fn found_or_wait(&self, round: &Round, waited: Duration) -> io::Result<()> {
         let participation = &self.parts.participation;
         let _entering = participation.entering().await;
         let Some(own) = participation.origin().filter(|_| participation.stage() == Stage::Restored) else {
             return Ok(());
         };
-        let (origin, founds) = self.decide(own, silent, waited);
+        let (origin, founds) = self.decide(own, round, waited);
         if !founds {
             return participation.set_origin(Some(origin)).await;
         }
         participation.found_restored(origin).await?;
         self.parts.eligibility.allow_elections();
-        tracing::info!(?silent, "this member has founded the restored cluster");
+        tracing::info!(silent = ?round.silent, "this member has founded the restored cluster");
         Ok(())
     }
 
     /// Returns this member's new origin, and whether the member founds the cluster.
-    fn decide(&self, own: Origin, silent: &[u64], waited: Duration) -> (Origin, bool) {
+    fn decide(&self, own: Origin, round: &Round, waited: Duration) -> (Origin, bool) {
+        let silent = &round.silent;
         let mut known = self.known.lock();
-        let sentence = match choice::next(self.parts.admission.node, &own, &known.heard, silent.is_empty()) {
+        let sentence = match choice::next(self.parts.admission.node, &own, &known.heard, round) {
             Next::FoundLater if waited < self.parts.settings.listens_before_founding => None,
             Next::Found | Next::FoundLater => {
                 let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -173,6 +180,20 @@ impl Meeting {
                 format!(
                     "this member was restored from the same backup as member {other}, and waits to join its cluster. Start \
                      member {other} if it is down, and run `ringfence cluster add` if its cluster doesn't list this member"
+                )
+            }),
+            Next::AwaitMajority => (waited >= QUIET_FOR).then(|| {
+                format!(
+                    "this member was restored, and waits for a majority of the listed members, but gets no answer from {}. \
+                     Start them, and open their peer ports. If they are gone for good, empty this data directory, and \
+                     restore again with only the remaining ones in members",
+                    named(silent)
+                )
+            }),
+            Next::AwaitRival(other) => (waited >= QUIET_FOR).then(|| {
+                format!(
+                    "this member was restored, but gets no answer from member {other}, which has called the others and may \
+                     have founded the cluster. Start it, and open its peer port. If it is gone for good, restart the others"
                 )
             }),
             Next::Refuse(other) => Some(format!(
