@@ -478,7 +478,7 @@ pub struct ClusterAddLearnerRequest {
 pub struct ClusterPromoteRequest {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Promote even if it lags, or doesn't answer.
+    /// Promote even if it lags or doesn't answer, or if a founder's settings are unsafe.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -705,7 +705,7 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Makes a learner a voter. Errors: MEMBER_UNKNOWN; LEARNER_LAGS if it is more than 1000 entries
-        /// behind or doesn't answer.
+        /// behind or doesn't answer; UNSAFE_FOUNDING if the cluster would outgrow a founder's settings.
         pub async fn promote(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterPromoteRequest>,
@@ -934,7 +934,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Makes a learner a voter. Errors: MEMBER_UNKNOWN; LEARNER_LAGS if it is more than 1000 entries
-        /// behind or doesn't answer.
+        /// behind or doesn't answer; UNSAFE_FOUNDING if the cluster would outgrow a founder's settings.
         async fn promote(
             &self,
             request: tonic::Request<super::ClusterPromoteRequest>,

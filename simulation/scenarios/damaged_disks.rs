@@ -10,7 +10,7 @@ use ringfence_raft::MemoryDisk;
 use ringfence_server::config::Settings;
 use tokio::time::sleep;
 
-use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, force_voter, said, same_state, until_true};
 use crate::world::{Kept, Setup, World, endpoint, member};
 
 /// The member that is damaged, unless the scenario damages several.
@@ -44,7 +44,7 @@ pub(super) async fn founder(world: World) -> Result<(), String> {
     world.on_client(ABOVE, agreed(vec![1], 0)).await?;
     let joined = [world.new_server(), world.new_server()];
     for id in joined {
-        add_voter(&world, 1, id).await?;
+        force_voter(&world, 1, id).await?;
     }
     begin(&world).await?;
     for step in 0..STEPS {

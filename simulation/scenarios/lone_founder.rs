@@ -1,7 +1,7 @@
 //! One server founds a cluster, which grows to three members. Then the founder loses its disk.
 //!
-//! The founder's configuration still lists no other member, and the founder must raise an alarm
-//! about that before the disk is lost. When the founder restarts with an empty disk, the leader
+//! The founder's configuration still lists no other member, so the cluster grows only by force, and
+//! the founder must raise an alarm. When the founder restarts with an empty disk, the leader
 //! contacts it immediately. The founder must then wait to be readmitted, and must not bootstrap a
 //! second cluster.
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ringfence_consensus::AlarmKind;
 
-use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, agreed, alarm, force_voter, said, same_state, until_true};
 use crate::world::{World, client};
 
 const FOUNDER: u64 = 1;
@@ -18,7 +18,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     world.on_client(ABOVE, agreed(vec![FOUNDER], 0)).await?;
     let joined = vec![world.new_server(), world.new_server()];
     for id in &joined {
-        add_voter(&world, FOUNDER, *id).await?;
+        force_voter(&world, FOUNDER, *id).await?;
     }
     alarm(&world, FOUNDER, AlarmKind::UnsafeFounding).await?;
 

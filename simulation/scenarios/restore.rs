@@ -31,6 +31,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let [first, second, survivor] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);
     world.lose_disk(second);
     world.restore(first, &file, JUMP, &[first])?;
+    world.reconfigure(first, Setup::Restored { joins: true });
     world.boot(first);
     let lost = world.spawn_on_client(LATE_HOLDER, async move { timeout(SHORT_TTL, late.lost()).await.is_ok() });
     sleep(Duration::from_secs(1)).await;

@@ -28,6 +28,25 @@ pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<()
     world.on_client(ABOVE, add).await
 }
 
+/// Like [`add_voter`], for a cluster that outgrows its founder's settings. The cluster must refuse
+/// the promotion until the operator forces it.
+pub(super) async fn force_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
+    let member = member(id);
+    let add = async move {
+        let cluster = client(&[through], DEADLINE)?.cluster();
+        cluster.add_learner(id, &member.client_address, &member.peer_address).await.map_err(said)?;
+        let is_refused = || async {
+            match cluster.promote(id, false).await {
+                Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNSAFE_FOUNDING" => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        until("the refusal of the promotion", is_refused).await?;
+        until("the promotion", || async { cluster.promote(id, true).await.map(drop).map_err(said) }).await
+    };
+    world.on_client(ABOVE, add).await
+}
+
 /// Removes a member, and waits until the cluster no longer lists it.
 pub(super) async fn remove(client: &Client, id: u64) -> Result<(), String> {
     let remove = move |client: Client| async move { client.cluster().remove(id, false).await.map(drop) };

@@ -184,9 +184,18 @@ impl Operator {
         };
         let promote = move |client: Client| async move {
             let cluster = client.cluster();
+            let promoting = async {
+                match cluster.promote(id, false).await {
+                    // Three founders may grow to seven voters. No run loses all of their disks.
+                    Err(Error::Refused { reason, .. }) if reason == "UNSAFE_FOUNDING" => {
+                        cluster.promote(id, true).await
+                    }
+                    promoted => promoted,
+                }
+            };
             tokio::select! {
                 biased;
-                promoted = cluster.promote(id, false) => return promoted.map(drop),
+                promoted = promoting => return promoted.map(drop),
                 () = walks_away => {}
             }
             tokio::time::sleep(ABSENCE).await;

@@ -15,7 +15,7 @@ use tokio::{
 use super::{
     TestCluster, binaries,
     raw::text,
-    wait::{poll, within},
+    wait::{poll, until, within},
 };
 
 /// A program's standard output, line by line.
@@ -148,6 +148,19 @@ impl Cli {
     pub async fn add_learner(&self, node: &Node) {
         let id = node.id().to_string();
         self.text(&["cluster", "add", &id, "--client", node.client_address(), "--peer", node.peer_address()]).await;
+    }
+
+    /// Waits until only a founder's settings keep a learner from its promotion, and then forces
+    /// that.
+    pub async fn promote_unsafely(&self, id: u64) {
+        let promote = ["--json", "cluster", "promote", &id.to_string()];
+        let is_refused = async || {
+            let output = self.run(&promote).await;
+            assert!(!output.status.success(), "the cluster has outgrown its founder: {output:?}");
+            if json_error(&output)["error"] == "UNSAFE_FOUNDING" { Ok(()) } else { Err(output) }
+        };
+        until("the learner to catch up", is_refused).await;
+        self.until_succeeds(&[&promote[1..], &["--force"]].concat()).await;
     }
 }
 

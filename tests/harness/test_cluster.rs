@@ -7,7 +7,7 @@ use std::{
 };
 
 use ringfence_client::Client;
-use ringfence_cluster::{Builder, Cluster, Node};
+use ringfence_cluster::{Builder, Cluster, Node, settings::NodeSettings};
 use ringfence_proto::v1::MemberStatus;
 
 use super::{
@@ -172,6 +172,18 @@ impl TestCluster {
     /// If it doesn't.
     pub async fn revive(&self, id: u64) {
         self.start_node(id).await.unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Restarts a founder with `join = true`, so that its cluster may outgrow its `members`.
+    ///
+    /// # Panics
+    /// If its configuration can't be changed, or it doesn't start again.
+    pub async fn restart_with_join(&self, id: u64) {
+        let node = self.node(id);
+        let settings = NodeSettings { join: true, ..NodeSettings::load(node.config()).unwrap() };
+        settings.save(node.config()).unwrap();
+        node.stop().await.unwrap();
+        self.revive(id).await;
     }
 
     /// A client that knows all nodes.

@@ -435,6 +435,10 @@ pub struct AdminResponse {
     /// information as text.
     #[prost(message, repeated, tag = "14")]
     pub cannot_lead: ::prost::alloc::vec::Vec<Ineligible>,
+    /// The members that could found a second cluster, if a promotion failed for that reason. `result`
+    /// is then set as for `cannot_lead`.
+    #[prost(uint64, repeated, tag = "15")]
+    pub unsafe_founders: ::prost::alloc::vec::Vec<u64>,
     #[prost(
         oneof = "admin_response::Result",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 13"
@@ -564,6 +568,10 @@ pub struct StatusResponse {
     /// Why the member would refuse the offered snapshot. Empty if it wouldn't.
     #[prost(string, tag = "8")]
     pub refusal: ::prost::alloc::string::String,
+    /// The members, this one included, that found a cluster if all their disks are empty. Empty if
+    /// this member joins, or runs an earlier version.
+    #[prost(uint64, repeated, tag = "9")]
+    pub founders: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareDisksRequest {

@@ -457,7 +457,7 @@ pub struct ClusterAddLearnerRequest {
 pub struct ClusterPromoteRequest {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Promote even if it lags, or doesn't answer.
+    /// Promote even if it lags or doesn't answer, or if a founder's settings are unsafe.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }

@@ -112,6 +112,13 @@ pub enum AdminError {
         /// The remaining voters that don't answer.
         silent: Vec<u64>,
     },
+    /// With one more voter, these members' settings could found a second cluster. Nothing was
+    /// changed.
+    #[error(
+        "node {} could found a second cluster after a lost disk, because its setting members lists no majority of the \
+         voters. Set join = true there, restart it, and promote again", listed(.0)
+    )]
+    UnsafeFounding(Vec<u64>),
     /// The last voter can't be removed.
     #[error("node {0} is the last voter")]
     LastVoter(u64),

@@ -1238,7 +1238,7 @@ func (x *ClusterAddLearnerRequest) GetPeerAddress() string {
 type ClusterPromoteRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Promote even if it lags, or doesn't answer.
+	// Promote even if it lags or doesn't answer, or if a founder's settings are unsafe.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

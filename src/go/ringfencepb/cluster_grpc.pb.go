@@ -46,7 +46,7 @@ type ClusterClient interface {
 	// answers there.
 	AddLearner(ctx context.Context, in *ClusterAddLearnerRequest, opts ...grpc.CallOption) (*ClusterMembersResponse, error)
 	// Makes a learner a voter. Errors: MEMBER_UNKNOWN; LEARNER_LAGS if it is more than 1000 entries
-	// behind or doesn't answer.
+	// behind or doesn't answer; UNSAFE_FOUNDING if the cluster would outgrow a founder's settings.
 	Promote(ctx context.Context, in *ClusterPromoteRequest, opts ...grpc.CallOption) (*ClusterMembersResponse, error)
 	// Removes a member. A leader hands its leadership over first. Errors: MEMBER_UNKNOWN, LAST_VOTER;
 	// QUORUM_AT_RISK if fewer than a majority of the remaining voters answer the leader; and those of
@@ -224,7 +224,7 @@ type ClusterServer interface {
 	// answers there.
 	AddLearner(context.Context, *ClusterAddLearnerRequest) (*ClusterMembersResponse, error)
 	// Makes a learner a voter. Errors: MEMBER_UNKNOWN; LEARNER_LAGS if it is more than 1000 entries
-	// behind or doesn't answer.
+	// behind or doesn't answer; UNSAFE_FOUNDING if the cluster would outgrow a founder's settings.
 	Promote(context.Context, *ClusterPromoteRequest) (*ClusterMembersResponse, error)
 	// Removes a member. A leader hands its leadership over first. Errors: MEMBER_UNKNOWN, LAST_VOTER;
 	// QUORUM_AT_RISK if fewer than a majority of the remaining voters answer the leader; and those of

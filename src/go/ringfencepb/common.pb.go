@@ -75,6 +75,7 @@
 // | MEMBER_EXISTS | ALREADY_EXISTS | A member has this id. Use an id that the cluster has never had. |
 // | MEMBER_UNKNOWN | NOT_FOUND | There is no such member. |
 // | LEARNER_LAGS | FAILED_PRECONDITION | The learner is too far behind, or doesn't answer. Wait until it has caught up. |
+// | UNSAFE_FOUNDING | FAILED_PRECONDITION | With empty disks, the members in "members" would found a second cluster. Restart them with join = true. |
 // | QUORUM_AT_RISK | FAILED_PRECONDITION | Without this member, no majority would answer. Bring back the members in "silent" first. |
 // | LAST_VOTER | FAILED_PRECONDITION | No other member votes. Promote one first. |
 // | NOT_A_VOTER | FAILED_PRECONDITION | Only a voter can lead. Promote it first. |

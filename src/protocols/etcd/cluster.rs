@@ -41,9 +41,10 @@ fn refused(error: AdminError) -> Status {
         AdminError::Busy => errors::TOO_MANY_REQUESTS.into(),
         AdminError::Unknown(_) => errors::TIMED_OUT.into(),
         AdminError::Stopped => errors::STOPPED.into(),
-        AdminError::MemberExists(_) | AdminError::InvalidAddress(_) | AdminError::LastVoter(_) => {
-            own(Code::FailedPrecondition, error)
-        }
+        AdminError::MemberExists(_)
+        | AdminError::InvalidAddress(_)
+        | AdminError::LastVoter(_)
+        | AdminError::UnsafeFounding(_) => own(Code::FailedPrecondition, error),
     }
 }
 

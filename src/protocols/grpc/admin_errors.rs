@@ -22,6 +22,9 @@ pub fn admin_error(error: AdminError) -> Status {
             .with("reachable", reachable)
             .with("silent", listed(&silent))
             .status(),
+        AdminError::UnsafeFounding(ids) => {
+            fault(Code::FailedPrecondition, "UNSAFE_FOUNDING").with("members", listed(&ids)).status()
+        }
         AdminError::LastVoter(_) => fault(Code::FailedPrecondition, "LAST_VOTER").status(),
         AdminError::NotAVoter(_) => fault(Code::FailedPrecondition, "NOT_A_VOTER").status(),
         AdminError::CannotLead(ineligible) => {

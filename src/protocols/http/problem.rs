@@ -196,6 +196,7 @@ impl From<AdminError> for Problem {
             AdminError::InvalidAddress(_) => (Code::BAD_REQUEST, "INVALID_ADDRESS"),
             AdminError::LearnerLags { .. } => (Code::CONFLICT, "LEARNER_LAGS"),
             AdminError::QuorumAtRisk { .. } => (Code::CONFLICT, "QUORUM_AT_RISK"),
+            AdminError::UnsafeFounding(_) => (Code::CONFLICT, "UNSAFE_FOUNDING"),
             AdminError::LastVoter(_) => (Code::CONFLICT, "LAST_VOTER"),
             AdminError::NotAVoter(_) => (Code::CONFLICT, "NOT_A_VOTER"),
             AdminError::CannotLead(_) => (Code::CONFLICT, "MEMBER_NOT_ELIGIBLE"),

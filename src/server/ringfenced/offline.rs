@@ -156,7 +156,7 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         }
     };
     let next = if founding.others.is_empty() {
-        "start this member. Before you add others with `ringfence cluster add` and `promote`, set join = true on all members, \
+        "start this member. To add others with `ringfence cluster add` and `promote`, start all members with join = true, \
          this one included"
     } else {
         "start all members together, with the same cluster name and members. Leave the others' directories empty, or restore \

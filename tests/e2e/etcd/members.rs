@@ -13,6 +13,7 @@ fn roles(members: &[Member]) -> Vec<(u64, bool)> {
 #[tokio::test]
 async fn an_etcd_client_promotes_a_learner_and_removes_it() {
     let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    cluster.restart_with_join(1).await;
     let cli = Cli::of(&cluster);
     let mut etcd = ClusterClient::new(cluster.raw(1).channel);
     let id = cluster.make_joining().unwrap();

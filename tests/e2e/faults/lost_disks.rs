@@ -44,7 +44,7 @@ async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
         let id = cluster.make_joining().unwrap();
         cluster.node(id).spawn().unwrap();
         cli.add_learner(cluster.node(id)).await;
-        cli.until_succeeds(&["cluster", "promote", &id.to_string()]).await;
+        cli.promote_unsafely(id).await;
     }
     // Pause the other members, to imitate the time before they notice that their leader is gone.
     for id in [2, 3] {

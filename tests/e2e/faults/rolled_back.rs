@@ -164,7 +164,7 @@ async fn a_founder_on_its_disk_from_before_the_cluster_grew_raises_an_alarm_and_
         let id = cluster.make_joining().unwrap();
         cluster.spawn([id]);
         cli.add_learner(cluster.node(id)).await;
-        cli.until_succeeds(&["cluster", "promote", &id.to_string()]).await;
+        cli.promote_unsafely(id).await;
     }
     cluster.settle().await;
     let entries = cluster.raw(1).status().await.unwrap().last_log_index;

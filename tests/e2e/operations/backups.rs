@@ -119,6 +119,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
 
 /// Adds two empty members and makes them voters, following docs/operations.md.
 async fn grow_to_three(cluster: &mut TestCluster) {
+    cluster.restart_with_join(1).await;
     for _ in 0..2 {
         let id = cluster.make_joining().unwrap();
         cluster.node(id).spawn().unwrap();

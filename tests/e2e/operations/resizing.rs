@@ -158,8 +158,23 @@ fn others(cluster: &TestCluster, these: &[u64]) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_outgrows_its_first_member_only_once_that_can_found_no_second_one() {
+    let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    let cli = Cli::of(&cluster);
+    let learner = learn(&mut cluster, &cli).await;
+    let promote = ["cluster", "promote", &learner.to_string()];
+    let has_caught_up = |refusal: &Value| refusal["error"] != "LEARNER_LAGS";
+    let refusal = poll("the learner to catch up", async || cli.fails(1, &promote).await, has_caught_up).await;
+    assert_eq!(refusal["error"], "UNSAFE_FOUNDING");
+    assert!(["node 1 ", "join = true"].iter().all(|words| refusal.to_string().contains(words)), "{refusal}");
+    cluster.restart_with_join(1).await;
+    cli.until_succeeds(&promote).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    cluster.restart_with_join(1).await;
     let cli = Cli::of(&cluster);
     let load = Load::start(&cluster, CLIENTS).await;
     let client = cluster.client().await;
@@ -296,6 +311,7 @@ async fn a_node_that_waits_to_be_added_founds_no_cluster() {
 async fn a_node_that_waits_to_be_added_is_promoted_at_once() {
     // The leader waits two election timeouts for the learner, which must sync a snapshot first.
     let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    cluster.restart_with_join(1).await;
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
     until("the node to answer", async || cluster.raw(new).status().await).await;

@@ -1,11 +1,13 @@
 //! Membership changes. They run only on the leader.
 
+mod founders;
 mod joint;
 pub mod newcomer;
 pub mod promotion;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -62,6 +64,9 @@ pub struct Administrator {
     pub patience: Duration,
     /// The stop signal, after which no more changes are made.
     pub stopping: Stopping,
+    /// The members, this one included, that found a cluster if all their disks are empty. Unset if
+    /// this member joins.
+    pub founders: Arc<OnceLock<Vec<u64>>>,
 }
 
 impl Administrator {
@@ -127,6 +132,7 @@ impl Administrator {
         }
         if !force {
             self.expect_follows(id).await?;
+            self.expect_safe_founders(id).await?;
         }
         #[cfg(madsim)]
         ringfence_probes::plant!(VoterSwappedInOneStep => return self.change(self.swap_voter(id)).await);

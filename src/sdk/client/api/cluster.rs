@@ -75,10 +75,10 @@ impl Cluster {
     }
 
     /// Promotes a learner to a voter. With `force`, the call succeeds even if the learner lags far
-    /// behind or doesn't answer.
+    /// behind or doesn't answer, or if a founder's settings are unsafe.
     ///
     /// # Errors
-    /// Refusals `MEMBER_UNKNOWN`, `LEARNER_LAGS`.
+    /// Refusals `MEMBER_UNKNOWN`, `LEARNER_LAGS`, `UNSAFE_FOUNDING`.
     pub async fn promote(&self, id: u64, force: bool) -> Result<Members> {
         let request = v1::ClusterPromoteRequest { node_id: id, force };
         self.change(self.client.write("promote", Safety::Once), request).await

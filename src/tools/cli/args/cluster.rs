@@ -56,7 +56,8 @@ Examples:
         /// Node id.
         #[arg(value_parser = any_number)]
         id: u64,
-        /// Promote the learner even if it lags or doesn't answer.
+        /// Promote the learner even if it lags or doesn't answer, or if a member's settings could
+        /// found a second cluster.
         #[arg(long)]
         force: bool,
     },

@@ -108,6 +108,7 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         }
         "TTL_OUT_OF_RANGE" => "give a --ttl (for `once`, also a --keep) between 500ms and the maximum in the message",
         "UNIDENTIFIED" => "log in again: `ringfence login NAME`",
+        "UNSAFE_FOUNDING" => "restart one member at a time; a cluster of one member stops serving until it is back",
         _ => return None,
     })
 }
