@@ -14,6 +14,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
+import reports
 from baseline import HERE, WHOLE_TREE, WORK, Listing
 from builds import ROOT
 from testbed import Failed
@@ -149,7 +150,9 @@ def semver() -> list[str]:
         subprocess.run(install, check=True)
     command = [tool, "semver-checks", "--release-type=minor", f"--baseline-root={WHOLE_TREE}"]
     command += [f"--package={name}" for name in STABLE if name != "ringfence-proto"]
+    command.append("--color=never")
     # Without this, the tool compiles all dependencies anew for each crate and each version.
     shared = {**os.environ, "CARGO_BUILD_BUILD_DIR": str(WORK / "semver/build")}
-    checked = subprocess.run(command, cwd=ROOT, env=shared)
-    return ["see the report above"] if checked.returncode else []
+    done = subprocess.run(command, cwd=ROOT, env=shared, stdout=subprocess.PIPE, text=True)
+    print(done.stdout, end="", flush=True)
+    return reports.semver_checks(reports.Report(SEMVER_CHECKS, done.returncode, done.stdout))

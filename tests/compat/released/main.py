@@ -12,6 +12,7 @@ from pathlib import Path
 import apis
 import baseline
 import crates
+import intended
 import programs
 from baseline import WHOLE_TREE, WORK, Listing, losses
 from builds import ROOT
@@ -44,6 +45,8 @@ def record() -> list[str]:
     baseline.write_archive()
     for name, listing in released_lists().items():
         baseline.write(name, listing)
+    emptied = intended.without_entries(intended.LIST.read_text(encoding="utf-8"))
+    intended.LIST.write_text(emptied, encoding="utf-8")
     return []
 
 
@@ -56,7 +59,15 @@ USUAL: dict[str, Callable[[], list[str]]] = {
     "rust": lambda: lost_from({"rust": crates.describe(ROOT, WORK.parent)}),
     "programs": lambda: lost_from(programs.describe(Path(os.environ["RINGFENCED"]).parent)),
 }
-PARTS = USUAL | {"semver": crates.semver, "baseline": check_baseline, "record": record}
+CHECKS = USUAL | {"semver": crates.semver}
+PARTS = CHECKS | {"baseline": check_baseline, "record": record}
+
+
+def problems_of(name: str) -> list[str]:
+    if name not in CHECKS:
+        return PARTS[name]()
+    breaks = intended.parse(intended.LIST.read_text(encoding="utf-8"), CHECKS)
+    return intended.problems(name, CHECKS[name](), breaks)
 
 
 def main() -> None:
@@ -66,7 +77,7 @@ def main() -> None:
     failed = False
     for name in sys.argv[1:] or USUAL:
         try:
-            problems = PARTS[name]()
+            problems = problems_of(name)
         except Unavailable as why:
             skip(f"the last release, {name}: {why}")
             continue
