@@ -26,6 +26,7 @@ const VERSION_0_4: &str = "fc67b27";
 const VERSION_0_5: &str = "652fe21";
 const VERSION_0_6: &str = "bc4774d";
 const VERSION_0_7: &str = "05cffee";
+const VERSION_0_8: &str = "a65caa8";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -187,6 +188,11 @@ async fn a_directory_with_large_chunks_and_its_backup() {
 #[tokio::test]
 async fn a_directory_and_a_backup_of_version_0_7() {
     keeps_keys_and_owners(VERSION_0_7, 125, [("held", 124), ("chief", 126)]).await;
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_version_0_8() {
+    keeps_keys_and_owners(VERSION_0_8, 125, [("held", 124), ("chief", 126)]).await;
 }
 
 #[tokio::test]
