@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
 import { browser, faults, page } from "./browser.js";
+import { theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
@@ -27,6 +28,7 @@ const TESTS = [
   aWatchLosesNothingWhenItBreaks,
   aRedisLockShowsItsRemainingTime,
   anOperatorEndsAHungZooKeeperHolder,
+  theReleaseDialogFollowsTheQueue,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

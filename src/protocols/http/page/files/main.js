@@ -94,6 +94,7 @@ async function refresh(byUser) {
   }
   if (!document.hidden) timer = setTimeout(refresh, REFRESH_MS, false);
   draw();
+  dispatchEvent(new Event("refreshed"));
   if (before && byUser) arrive(before, place);
 }
 

@@ -218,6 +218,8 @@ type Action = {
   /** Marks an action that can't be undone. */
   final?: boolean;
   command(fields: Params): string;
+  /** Reads the state, and returns the body for it. An open dialog calls this after each refresh. */
+  follow?(): Promise<unknown>;
   /** Performs the action, and returns the sentence that reports it. */
   send(fields: Params): Promise<string>;
 };

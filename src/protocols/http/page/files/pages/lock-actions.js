@@ -8,6 +8,8 @@ import { reasonField } from "../ui/action.js";
 import { holder, isLate } from "../ui/text.js";
 
 const REASON_HINT = "goes into the history and the audit trail";
+/** The lock's page lists at most this many claims, so a dialog finds its own among them. */
+const CLAIMS_MAX = 1000;
 
 /** @param {Named} lock @param {Claim} claim @param {string} [reason] */
 const claimPath = (lock, { token }, reason) => withQuery(`/v1/locks/${lockId(lock)}`, { token, reason });
@@ -39,18 +41,50 @@ async function presentHolder(lock) {
   return owning > 1 ? `${owning} hold it now` : `${first ? program(first) : "Nobody"} holds it now`;
 }
 
+/** @param {Named} lock @returns {Promise<LockStory>} */
+const reread = (lock) => read(`/v1/browse/lock?name=${lockId(lock)}`, { limit: CLAIMS_MAX });
+
+/** @param {unknown} effect */
+const withReason = (effect) =>
+  html`<div aria-live="polite">${effect}</div>
+    ${reasonField(REASON_HINT)}`;
+
+/**
+ * Says that the claim has ended. Empty if it may still exist.
+ * @param {LockStory} lock @param {Claim} claim
+ */
+function ended({ holders, waiters, owning, waiting }, claim) {
+  const claims = [...holders, ...waiters];
+  if (claims.length < owning + waiting || claims.some(({ token }) => token === claim.token)) return "";
+  return html`<p class="warning">${programOnHost(claim)} no longer holds the lock or waits for it.</p>`;
+}
+
+/** @param {LockStory} lock @param {Holder} claim */
+function effectOfRelease(lock, claim) {
+  const { lease } = lock.holders.find(({ token }) => token === claim.token) ?? claim;
+  const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
+  const renews = lease && !isLate(lease) ? "renews its lease and " : "";
+  const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
+  return html`<dl>
+    ${party("Loses it", claim, `It ${renews}may go on writing. Only storage that checks tokens refuses it.`)}
+    ${party("Gets it", next, next ? `It has waited for ${age(next.claimed_wall_ms)}.` : otherwise)}
+  </dl>`;
+}
+
+/** @param {LockStory} lock @param {Claim} claim */
+function effectOfRemoval(lock, claim) {
+  const detail = lock.holders.some(({ token }) => token === claim.token)
+    ? "It has got the lock meanwhile, and loses it."
+    : `It has waited for ${age(claim.claimed_wall_ms)}, and gets an error. If the lock has passed to it by then, it loses the lock.`;
+  return html`<dl>${party("Leaves", claim, detail)}</dl>`;
+}
+
 /** @param {LockStory} lock @param {Holder} claim @returns {Action} */
 export function release(lock, claim) {
-  const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
-  const renews = claim.lease && !isLate(claim.lease) ? "renews its lease and " : "";
-  const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
   return {
     title: `Release ${lockName(lock)} by force?`,
-    body: html`<dl>
-        ${party("Loses it", claim, `It ${renews}may go on writing. Only storage that checks tokens refuses it.`)}
-        ${party("Gets it", next, next ? `It has waited for ${age(next.claimed_wall_ms)}.` : otherwise)}
-      </dl>
-      ${reasonField(REASON_HINT)}`,
+    body: withReason(effectOfRelease(lock, claim)),
+    follow: () => reread(lock).then((fresh) => withReason(ended(fresh, claim) || effectOfRelease(fresh, claim))),
     verb: "Release by force",
     final: true,
     command: ({ reason }) => command(lock, claim, reason),
@@ -64,10 +98,8 @@ export function release(lock, claim) {
 /** @param {LockStory} lock @param {Claim} claim @returns {Action} */
 export const removeFromQueue = (lock, claim) => ({
   title: `Remove ${program(claim)} from the queue?`,
-  body: html`<dl>
-      ${party("Leaves", claim, `It has waited for ${age(claim.claimed_wall_ms)}, and gets an error. If the lock has passed to it by then, it loses the lock.`)}
-    </dl>
-    ${reasonField(REASON_HINT)}`,
+  body: withReason(effectOfRemoval(lock, claim)),
+  follow: () => reread(lock).then((fresh) => withReason(ended(fresh, claim) || effectOfRemoval(fresh, claim))),
   verb: "Remove from queue",
   final: true,
   command: ({ reason }) => command(lock, claim, reason),

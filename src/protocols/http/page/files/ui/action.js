@@ -59,6 +59,18 @@ function confirm(action, problem = "") {
   /** @type {Params} */
   let fields = {};
   let isBusy = false;
+  let body = action.body;
+  let isFollowing = false;
+  const follow = async () => {
+    if (!action.follow || isFollowing || isBusy) return;
+    isFollowing = true;
+    // The page's banner reports a failed read, and the next refresh tries again.
+    const fresh = await action.follow().catch(() => body);
+    isFollowing = false;
+    // The user's own change must not look like somebody else's.
+    if (!isBusy) body = fresh;
+    dialog.draw();
+  };
   /** @param {Event} event */
   const input = (event) => {
     fields = fieldsOf(event);
@@ -83,7 +95,7 @@ function confirm(action, problem = "") {
   const view = () =>
     html`<form @submit=${submit} @input=${input}>
       <h2>${action.title}</h2>
-      ${action.body} ${command(action.command(fields))} ${failure(problem)}
+      ${body} ${command(action.command(fields))} ${failure(problem)}
       <footer class="row">
         <small class="grow">${action.final ? "Nobody can undo this." : ""}</small>
         <button type="button" autofocus @click=${closeDialogs}>Cancel</button>
@@ -91,4 +103,6 @@ function confirm(action, problem = "") {
       </footer>
     </form>`;
   const dialog = openDialog(action.title, view);
+  dialog.onRefresh(follow);
+  void follow();
 }

@@ -2,6 +2,10 @@
 
 import { html, render } from "../lit/lit-html.js";
 
+addEventListener("refreshed", () => {
+  for (const dialog of document.querySelectorAll("dialog[open]")) dialog.dispatchEvent(new Event("refreshed"));
+});
+
 /**
  * Opens a dialog, which `draw` updates.
  * @param {string} label @param {() => unknown} view
@@ -15,7 +19,13 @@ export function openDialog(label, view, kind = "") {
   draw();
   document.body.append(dialog);
   dialog.showModal();
-  return { draw, close: () => dialog.close(), isOpen: () => dialog.open };
+  return {
+    draw,
+    close: () => dialog.close(),
+    isOpen: () => dialog.open,
+    /** @param {() => unknown} listener Runs after each refresh of the page, while the dialog is open. */
+    onRefresh: (listener) => dialog.addEventListener("refreshed", listener),
+  };
 }
 
 export const closeDialogs = () => document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
