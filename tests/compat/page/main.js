@@ -8,6 +8,7 @@ import { browser, faults, page } from "./browser.js";
 import { theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
+import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
@@ -29,6 +30,8 @@ const TESTS = [
   aRedisLockShowsItsRemainingTime,
   anOperatorEndsAHungZooKeeperHolder,
   theReleaseDialogFollowsTheQueue,
+  aRedisLockKeepsItsExpiry,
+  aRestoredKeyReturnsToItsSession,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -34,6 +34,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "pages/cluster.js",
     "pages/events.js",
     "pages/key-actions.js",
+    "pages/key-lifetime.js",
     "pages/key.js",
     "pages/keys.js",
     "pages/lock-actions.js",

@@ -4,18 +4,19 @@ import { html } from "../lit/lit-html.js";
 import { Refused, ask, hasStatus, withQuery } from "../core/api.js";
 import { commandLine, keyName, shown } from "../core/format.js";
 import { keyId, toBytes } from "../core/place.js";
+import { expiryNote, refuseIfExpiring, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 
 /** A longer value appears in the command as a file. */
 const INLINE_MAX = 200;
 
 /**
- * Writes a value, or deletes the key if there is none. A key keeps its session.
+ * Writes a value, or deletes the key if there is none. The key is bound to `seen.session`.
  * @param {Partial<Key>} seen The version that the user saw; only the name for a new key.
  * @param {BodyInit} [value]
  */
 async function write(seen, value) {
   const exists = seen.mod_revision && !seen.deleted;
-  const path = withQuery(`/v1/kv/${keyId(seen)}`, { session: (exists && value !== undefined && seen.session) || "" });
+  const path = withQuery(`/v1/kv/${keyId(seen)}`, { session: (value !== undefined && seen.session) || "" });
   try {
     await ask(
       value === undefined ? "DELETE" : "PUT",
@@ -38,7 +39,7 @@ const keyCommand = (verb, { key, key_base64 = "" }, flags = []) =>
 
 /** @param {Partial<Key>} key @param {string} [value] */
 function putCommand(key, value) {
-  const flags = key.session && !key.deleted ? ["--keep-session"] : [];
+  const flags = !key.session ? [] : key.deleted ? ["--session", key.session] : ["--keep-session"];
   if (key.key === undefined || value === undefined || value.length > INLINE_MAX || value.includes("\n"))
     return keyCommand("kv put", key, [...flags, "--file", "FILE"]);
   return commandLine("kv put", [key.key, value], flags);
@@ -71,13 +72,18 @@ export const create = (folder) => ({
   },
 });
 
+/** @param {Key} key */
+const editor = (key, note = /** @type {unknown} */ ("")) => html`${note}${valueField(key.value)}`;
+
 /** @param {Key} key @returns {Action} */
 export const edit = (key) => ({
   title: `Edit ${keyName(key)}`,
-  body: valueField(key.value),
+  body: editor(key),
+  follow: async () => editor(key, await expiryNote(key)),
   verb: `Save as version ${key.version + 1}`,
   command: ({ value = key.value }) => putCommand(key, value),
   async send({ value = "" }) {
+    await refuseIfExpiring(key);
     // A text area changes line ends, so this restores the kind that the value had.
     await write(key, value.replace(/\r?\n/g, key.value?.includes("\r\n") ? "\r\n" : "\n"));
     return `Saved version ${key.version + 1} of ${keyName(key)}`;
@@ -85,16 +91,26 @@ export const edit = (key) => ({
 });
 
 /** @param {Key} old @param {Key} newest @returns {Action} */
-export const restore = (old, newest) => ({
-  title: `Restore version ${old.version} of ${keyName(old)}?`,
-  body: html`<p>This writes the old value as a new version, unless the key has changed meanwhile.</p>`,
-  verb: "Restore",
-  command: () => putCommand(newest, old.value),
-  async send() {
-    await write(newest, old.value ?? toBytes(old.value_base64 ?? ""));
-    return `Restored version ${old.version} of ${keyName(old)}`;
-  },
-});
+export function restore(old, newest) {
+  /** @param {unknown} note */
+  const body = (note) =>
+    html`<p>This writes the old value as a new version, unless the key has changed meanwhile.</p>
+      ${newest.deleted ? unknownExpiryNote(old) : sessionChange(old, newest)}${note}`;
+  /** @param {Params} fields */
+  const target = ({ permanent }) => (newest.deleted ? { ...newest, session: permanent ? null : old.session } : newest);
+  return {
+    title: `Restore version ${old.version} of ${keyName(old)}?`,
+    body: body(""),
+    follow: async () => body(await (newest.deleted ? revivalNote(old) : expiryNote(newest))),
+    verb: "Restore",
+    command: (fields) => putCommand(target(fields), old.value),
+    async send(fields) {
+      if (!newest.deleted) await refuseIfExpiring(newest);
+      await write(target(fields), old.value ?? toBytes(old.value_base64 ?? ""));
+      return `Restored version ${old.version} of ${keyName(old)}`;
+    },
+  };
+}
 
 /** @param {Key} key @returns {Action} */
 export const remove = (key) => ({
