@@ -14,6 +14,7 @@ import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
+import { theHistoryMarksTheLineThatChanged } from "./values.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -32,6 +33,7 @@ const TESTS = [
   theReleaseDialogFollowsTheQueue,
   aRedisLockKeepsItsExpiry,
   aRestoredKeyReturnsToItsSession,
+  theHistoryMarksTheLineThatChanged,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -1,8 +1,8 @@
 //! Serves the operators' page.
 //!
-//! The page is plain JavaScript with `lit-html` and the font Inter, and has no build step. Its type
-//! annotations are in comments, and `scripts/page` checks them. `files/main.js` describes the
-//! folders.
+//! The page is plain JavaScript with `lit-html`, jsdiff and the font Inter, and has no build step.
+//! Its type annotations are in comments, and `scripts/page` checks them. `files/main.js` describes
+//! the folders.
 
 mod files;
 

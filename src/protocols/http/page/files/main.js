@@ -4,6 +4,9 @@
 // ui/     tables, charts, dialogs and other parts that pages share
 // pages/  each page's `load` and `view`, and its actions
 // shell/  the frame around the pages, sign-in, Ctrl K and the keyboard
+//
+// lit/ and diff/ hold unchanged files of the npm packages `lit-html` and `diff`, in the versions
+// that tests/compat/page/package.json names.
 
 import { render } from "./lit/lit-html.js";
 import { Refused, hasStatus, read } from "./core/api.js";

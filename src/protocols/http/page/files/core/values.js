@@ -1,9 +1,15 @@
 // Lays out a key's value as lines, and compares versions.
 
+import { diffArrays } from "../diff/diff/array.js";
 import { shown, size } from "./format.js";
 
 /** The page lays out this many characters of a value. */
 export const LENGTH_MAX = 20_000;
+/**
+ * A diff's time grows with the square of the added and removed lines. Beyond this many, the page
+ * compares the lines by their numbers.
+ */
+const EDITS_MAX = 400;
 
 /** @param {string} text */
 function isJson(text) {
@@ -44,19 +50,29 @@ function lines(key) {
 const bare = (line) => line.replace(/,$/, "");
 
 /**
- * The lines of a version. A line is new if the other version lacks it.
+ * For each line of `now`, finds the index of the same line in `before`. A new line has none.
+ * @param {string[]} before @param {string[]} now
+ * @returns {(number | undefined)[]}
+ */
+function origins(before, now) {
+  const parts = diffArrays(before, now, { maxEditLength: EDITS_MAX });
+  if (!parts) return now.map((line, index) => (line === before[index] ? index : undefined));
+  let next = 0;
+  return parts.flatMap(({ added, removed, value }) => {
+    if (added) return value.map(() => undefined);
+    const indexes = value.map(() => next++);
+    return removed ? [] : indexes;
+  });
+}
+
+/**
+ * The lines of a version. A line is new if the other version lacks it in that place.
  * @param {Key} key @param {Key} [other]
  */
 export function compare(key, other) {
-  /** @type {Map<string, number>} */
-  const unmatched = new Map();
-  for (const line of lines(other && !other.deleted ? other : key).map(bare))
-    unmatched.set(line, (unmatched.get(line) ?? 0) + 1);
-  return lines(key).map((text) => {
-    const left = unmatched.get(bare(text)) ?? 0;
-    unmatched.set(bare(text), left - 1);
-    return { text, isNew: left <= 0 };
-  });
+  const own = lines(key);
+  const found = origins((other && !other.deleted ? lines(other) : own).map(bare), own.map(bare));
+  return own.map((text, index) => ({ text, isNew: found[index] === undefined }));
 }
 
 /**
