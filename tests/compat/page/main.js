@@ -14,7 +14,7 @@ import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
-import { theHistoryMarksTheLineThatChanged } from "./values.js";
+import { anEditKeepsTheLineEnds, theHistoryMarksTheLineThatChanged } from "./values.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -34,6 +34,7 @@ const TESTS = [
   aRedisLockKeepsItsExpiry,
   aRestoredKeyReturnsToItsSession,
   theHistoryMarksTheLineThatChanged,
+  anEditKeepsTheLineEnds,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -1,7 +1,7 @@
 // A key's value and its versions.
 
 import assert from "node:assert/strict";
-import { heading, page, visit } from "./browser.js";
+import { button, confirm, dialog, heading, page, visit } from "./browser.js";
 
 export async function theHistoryMarksTheLineThatChanged({ base, put }) {
   await put("flags", '{"search":{"on":false},"cart":{"on":true}}');
@@ -12,4 +12,21 @@ export async function theHistoryMarksTheLineThatChanged({ base, put }) {
     .locator(".value > *")
     .evaluateAll((lines) => lines.flatMap((line, index) => (line.matches("ins") ? [index] : [])));
   assert.deepEqual(marked, [2]);
+}
+
+export async function anEditKeepsTheLineEnds({ base, put, send }) {
+  const mixed = "one\r\ntwo\nthree\rfour\n";
+  const value = async () => (await send("GET", "kv/mixed")).value;
+  await put("mixed", mixed);
+  await visit(`${base}/#/keys/mixed`);
+  await heading("mixed version 1");
+  await button("Edit").press("Enter");
+  await confirm("Save as version 2", "Saved version 2");
+  assert.equal(await value(), mixed);
+
+  await heading("mixed version 2");
+  await button("Edit").press("Enter");
+  await dialog.getByLabel("Value").fill("zero\none\ntwo\nthree\nfour\n");
+  await confirm("Save as version 3", "Saved version 3");
+  assert.equal(await value(), `zero\r\n${mixed}`);
 }

@@ -11,6 +11,8 @@ export const LENGTH_MAX = 20_000;
  */
 const EDITS_MAX = 400;
 
+const LINE_END = /\r\n|\r|\n/g;
+
 /** @param {string} text */
 function isJson(text) {
   try {
@@ -97,4 +99,18 @@ export function change(key, before) {
       .slice(0, 80);
   const removed = onlyIn(before, key);
   return onlyIn(key, before) || (removed ? `removed ${removed}` : "changed");
+}
+
+/**
+ * A text area turns every line end into `\n`. This gives each unchanged line its former end, and
+ * the other lines the value's first.
+ * @param {string} edited @param {string} original
+ */
+export function withLineEnds(edited, original) {
+  const ends = original.match(LINE_END) ?? [];
+  const typed = edited.split(LINE_END);
+  const found = origins(original.split(LINE_END), typed);
+  /** @param {number} index */
+  const endOf = (index) => ends[found[index] ?? 0] ?? ends[0] ?? "\n";
+  return typed.map((line, index) => (index < typed.length - 1 ? line + endOf(index) : line)).join("");
 }

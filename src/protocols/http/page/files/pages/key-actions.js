@@ -4,6 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { Refused, ask, hasStatus, withQuery } from "../core/api.js";
 import { commandLine, keyName, shown } from "../core/format.js";
 import { keyId, toBytes } from "../core/place.js";
+import { withLineEnds } from "../core/values.js";
 import { expiryNote, refuseIfExpiring, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 
 /** A longer value appears in the command as a file. */
@@ -84,8 +85,7 @@ export const edit = (key) => ({
   command: ({ value = key.value }) => putCommand(key, value),
   async send({ value = "" }) {
     await refuseIfExpiring(key);
-    // A text area changes line ends, so this restores the kind that the value had.
-    await write(key, value.replace(/\r?\n/g, key.value?.includes("\r\n") ? "\r\n" : "\n"));
+    await write(key, withLineEnds(value, key.value ?? ""));
     return `Saved version ${key.version + 1} of ${keyName(key)}`;
   },
 });
