@@ -14,7 +14,11 @@ import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
-import { anEditKeepsTheLineEnds, theHistoryMarksTheLineThatChanged } from "./values.js";
+import {
+  anEditKeepsTheLineEnds,
+  anOpenVersionNeverTurnsIntoAnother,
+  theHistoryMarksTheLineThatChanged,
+} from "./values.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -35,6 +39,7 @@ const TESTS = [
   aRestoredKeyReturnsToItsSession,
   theHistoryMarksTheLineThatChanged,
   anEditKeepsTheLineEnds,
+  anOpenVersionNeverTurnsIntoAnother,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -1,7 +1,7 @@
 // A key's value and its versions.
 
 import assert from "node:assert/strict";
-import { button, confirm, dialog, heading, page, visit } from "./browser.js";
+import { button, confirm, dialog, heading, page, sees, visit } from "./browser.js";
 
 export async function theHistoryMarksTheLineThatChanged({ base, put }) {
   await put("flags", '{"search":{"on":false},"cart":{"on":true}}');
@@ -29,4 +29,14 @@ export async function anEditKeepsTheLineEnds({ base, put, send }) {
   await dialog.getByLabel("Value").fill("zero\none\ntwo\nthree\nfour\n");
   await confirm("Save as version 3", "Saved version 3");
   assert.equal(await value(), `zero\r\n${mixed}`);
+}
+
+export async function anOpenVersionNeverTurnsIntoAnother({ base, put }) {
+  const { revision } = await put("busy", "the first");
+  await put("busy", "a later one");
+  await visit(`${base}/#/keys/busy?revision=${revision}`);
+  await sees("the first", page.locator(".value"));
+  for (let count = 0; count < 20; count++) await put("busy", "a later one");
+  await sees(`The version of revision ${revision} isn't here`);
+  assert.equal(await page.locator(".value").count(), 0);
 }

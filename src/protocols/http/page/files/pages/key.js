@@ -15,12 +15,11 @@ import { edit, remove, restore } from "./key-actions.js";
 export function keyPanel({ versions, more }, place) {
   const name = decode(place.name);
   const title = shown(name.split("/").at(-1) || name);
-  const at = Math.max(
-    0,
-    versions.findIndex((key) => String(key.mod_revision) === place.params.revision),
-  );
-  const [newest, chosen] = [versions[0], versions[at]];
-  if (!newest || !chosen)
+  const { revision } = place.params;
+  const at = revision ? versions.findIndex((key) => String(key.mod_revision) === revision) : 0;
+  const newest = versions[0];
+  const chosen = versions[at];
+  if (!newest)
     return html`<section class="key">
       <h2>${title}</h2>
       ${empty("There is no such key.")}
@@ -32,14 +31,22 @@ export function keyPanel({ versions, more }, place) {
   ];
   return html`<section class="key">
     <div class="row">
-      <h2 class="grow">${title}${beside(chosen.deleted ? "deleted" : `version ${number(chosen.version)}`)}</h2>
+      <h2 class="grow">
+        ${title}${chosen && beside(chosen.deleted ? "deleted" : `version ${number(chosen.version)}`)}
+      </h2>
       ${isWritable && !at && !newest.deleted ? tools : ""}
     </div>
-    ${chosen.deleted ? "" : value(chosen, versions[at + 1])}
+    ${chosen ? "" : unlisted(revision ?? "", more)} ${!chosen || chosen.deleted ? "" : value(chosen, versions[at + 1])}
     <h3>Versions</h3>
     ${versionList(versions, chosen, isWritable ? newest : undefined, place)}
     ${more ? html`<small>Older versions: <code>ringfence kv history</code></small>` : ""}
   </section>`;
+}
+
+/** @param {string} revision @param {boolean} hasOlder */
+function unlisted(revision, hasOlder) {
+  const why = hasOlder ? "Only the newest versions are listed." : "A compaction may have removed it.";
+  return empty(`The version of revision ${shown(revision)} isn't here. ${why}`);
 }
 
 /** @param {{text: string, isNew: boolean}} line */
@@ -61,7 +68,7 @@ function value(key, before) {
 }
 
 /**
- * @param {Key[]} versions @param {Key} chosen
+ * @param {Key[]} versions @param {Key | undefined} chosen
  * @param {Key | undefined} replaceable The newest version, if the user may write the key.
  * @param {Place} place
  */
@@ -87,7 +94,7 @@ function versionList(versions, chosen, replaceable, place) {
     kind: "headless",
     rows: versions,
     key: (key) => key.mod_revision,
-    selected: chosen === versions[0] ? undefined : chosen.mod_revision,
+    selected: chosen === versions[0] ? undefined : chosen?.mod_revision,
     columns: [
       { head: "Version", cell: summary },
       { head: "Written", kind: "figure quiet", width: 116, cell: written },
