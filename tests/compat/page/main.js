@@ -19,6 +19,7 @@ import {
   anOpenVersionNeverTurnsIntoAnother,
   theHistoryMarksTheLineThatChanged,
 } from "./values.js";
+import { aWriteWithALostAnswerCountsAsSaved } from "./writes.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -40,6 +41,7 @@ const TESTS = [
   theHistoryMarksTheLineThatChanged,
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
+  aWriteWithALostAnswerCountsAsSaved,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -39,6 +39,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "pages/events.js",
     "pages/key-actions.js",
     "pages/key-lifetime.js",
+    "pages/key-writes.js",
     "pages/key.js",
     "pages/keys.js",
     "pages/lock-actions.js",

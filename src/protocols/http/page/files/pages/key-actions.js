@@ -1,38 +1,15 @@
 // Creates, edits, restores and deletes keys. Each write fails if the key has changed meanwhile.
 
 import { html } from "../lit/lit-html.js";
-import { Refused, ask, hasStatus, withQuery } from "../core/api.js";
 import { commandLine, keyName, shown } from "../core/format.js";
-import { keyId, toBytes } from "../core/place.js";
+import { toBytes } from "../core/place.js";
+import { state } from "../core/state.js";
 import { withLineEnds } from "../core/values.js";
 import { expiryNote, refuseIfExpiring, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
+import { write } from "./key-writes.js";
 
 /** A longer value appears in the command as a file. */
 const INLINE_MAX = 200;
-
-/**
- * Writes a value, or deletes the key if there is none. The key is bound to `seen.session`.
- * @param {Partial<Key>} seen The version that the user saw; only the name for a new key.
- * @param {BodyInit} [value]
- */
-async function write(seen, value) {
-  const exists = seen.mod_revision && !seen.deleted;
-  const path = withQuery(`/v1/kv/${keyId(seen)}`, { session: (value !== undefined && seen.session) || "" });
-  try {
-    await ask(
-      value === undefined ? "DELETE" : "PUT",
-      path,
-      value,
-      exists ? { "If-Match": `"${seen.mod_revision}"` } : { "If-None-Match": "*" },
-    );
-  } catch (error) {
-    if (!hasStatus(error, 412)) throw error;
-    throw new Refused(
-      412,
-      `${exists ? "The key has changed since you opened this" : "This key already exists"}. Nothing was written.`,
-    );
-  }
-}
 
 /** @param {string} verb @param {Keyed} key @param {string[]} flags */
 const keyCommand = (verb, { key, key_base64 = "" }, flags = []) =>
@@ -52,7 +29,7 @@ const valueField = (value = "") =>
   </label>`;
 
 /** @param {string} folder @returns {Action} */
-export const create = (folder) => ({
+export const create = (folder, revision = state.overview?.cluster.revision) => ({
   title: "New key",
   body: html`<label class="field"
       ><b>Name</b
@@ -68,7 +45,7 @@ export const create = (folder) => ({
   verb: "Create",
   command: ({ key = folder, value = "" }) => putCommand({ key }, value),
   async send({ key = "", value = "" }) {
-    await write({ key }, value);
+    await write({ key, deleted: true, mod_revision: revision }, value);
     return `Created ${shown(key)}`;
   },
 });
