@@ -10,6 +10,7 @@ import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
+import { typedTextOutlivesTheLogin } from "./logins.js";
 import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
@@ -19,7 +20,7 @@ import {
   anOpenVersionNeverTurnsIntoAnother,
   theHistoryMarksTheLineThatChanged,
 } from "./values.js";
-import { aWriteWithALostAnswerCountsAsSaved } from "./writes.js";
+import { aFailedSaveBringsTheTextBack, aWriteWithALostAnswerCountsAsSaved } from "./writes.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -42,7 +43,9 @@ const TESTS = [
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
   aWriteWithALostAnswerCountsAsSaved,
+  aFailedSaveBringsTheTextBack,
   aNarrowRoleSeesItsPart,
+  typedTextOutlivesTheLogin,
   thePageOutlivesItsMember,
 ];
 

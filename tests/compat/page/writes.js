@@ -37,3 +37,20 @@ export async function aWriteWithALostAnswerCountsAsSaved({ base, put, send }) {
   assert.deepEqual({ value, version }, { value: "after", version: 2 });
   expectFaults(/net::ERR_FAILED|status of 412/);
 }
+
+export async function aFailedSaveBringsTheTextBack({ base, put }) {
+  await put("draft", "before");
+  await startEditing(base, "draft", "a long text");
+  const sent = Promise.withResolvers();
+  const stop = await interceptWrite("draft", sent.resolve);
+  await button("Save as version 2", dialog).press("Enter");
+  const route = await sent.promise;
+  await page.keyboard.press("Escape");
+  await route.abort();
+  // On a busy machine, the page may give up on the answer before Escape closes the dialog.
+  await page.locator("dialog [role=alert]").waitFor();
+  assert.equal(await dialog.getByLabel("Value").inputValue(), "a long text");
+  await page.keyboard.press("Escape");
+  await stop();
+  expectFaults(/net::ERR_FAILED/);
+}

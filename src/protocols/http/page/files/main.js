@@ -17,7 +17,7 @@ import { frame, updateTab } from "./shell/frame.js";
 import { onKey } from "./shell/keyboard.js";
 import { pageAt } from "./shell/routes.js";
 import { identify, needsSignIn, signInForm } from "./shell/sign-in.js";
-import { closeDialogs } from "./ui/dialog.js";
+import { closeDialogs, resumeDialogs } from "./ui/dialog.js";
 import { empty } from "./ui/text.js";
 
 const REFRESH_MS = 2000;
@@ -97,6 +97,7 @@ async function refresh(byUser) {
   }
   if (!document.hidden) timer = setTimeout(refresh, REFRESH_MS, false);
   draw();
+  if (state.user && !needsSignIn()) resumeDialogs(state.user.principal);
   dispatchEvent(new Event("refreshed"));
   if (before && byUser) arrive(before, place);
 }

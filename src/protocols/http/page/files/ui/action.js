@@ -88,8 +88,8 @@ function confirm(action, problem = "") {
       report(result);
     } catch (error) {
       [isBusy, problem] = [false, describe(error)];
-      if (dialog.isOpen()) dialog.draw();
-      else confirm(action, problem);
+      dialog.draw();
+      dialog.reopen();
     }
   };
   const view = () =>
