@@ -51,3 +51,12 @@ export async function typedTextOutlivesTheLogin() {
   await confirm("Save as version 2", "Saved version 2");
   await leave(member);
 }
+
+export async function aRefusedWriteNamesTheWrite() {
+  const member = await signedInWith("--read shop/* --write shop/*", "keys");
+  await button("New key").press("Enter");
+  await dialog.getByLabel("Name").fill("bank/rate");
+  await button("Create", dialog).press("Enter");
+  await sees("You may not write bank/rate", dialog);
+  await leave(member);
+}

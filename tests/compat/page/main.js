@@ -10,7 +10,7 @@ import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
-import { typedTextOutlivesTheLogin } from "./logins.js";
+import { aRefusedWriteNamesTheWrite, typedTextOutlivesTheLogin } from "./logins.js";
 import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
@@ -46,6 +46,7 @@ const TESTS = [
   aFailedSaveBringsTheTextBack,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
+  aRefusedWriteNamesTheWrite,
   thePageOutlivesItsMember,
 ];
 

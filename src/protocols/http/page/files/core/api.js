@@ -11,9 +11,10 @@ export const token = setting("sessionStorage", "token");
 /** The member answered with an error. Any other error of a request means that it didn't answer. */
 export class Refused extends Error {
   /** @param {number} status @param {string} detail */
-  constructor(status, detail) {
+  constructor(status, detail, reason = "") {
     super(detail);
     this.status = status;
+    this.reason = reason;
   }
 }
 
@@ -35,10 +36,10 @@ export async function ask(method, path, body, headers) {
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
   if (response.ok) return response.json();
-  const { detail } = await response.json().catch(() => ({}));
+  const { detail, reason } = await response.json().catch(() => ({}));
   const status = `${response.status} ${response.statusText}`;
   // A 5xx without details comes from a proxy that has lost the member.
-  throw !detail && response.status >= 500 ? new Error(status) : new Refused(response.status, detail ?? status);
+  throw !detail && response.status >= 500 ? new Error(status) : new Refused(response.status, detail ?? status, reason);
 }
 
 /**

@@ -5,6 +5,7 @@ import { Refused, read } from "../core/api.js";
 import { duration, programOnHost } from "../core/format.js";
 import { keyId } from "../core/place.js";
 import { scope } from "../core/rights.js";
+import { reworded } from "./key-writes.js";
 
 /**
  * Reads the time until the key's own expiry. Null if it has none.
@@ -27,7 +28,9 @@ const wouldLoseExpiry = (ms) =>
  */
 export async function refuseIfExpiring(key) {
   // A linearizable read returns only after this member has applied the latest expiry.
-  await read(`/v1/kv/${keyId(key)}?history`, { limit: 1 });
+  await read(`/v1/kv/${keyId(key)}?history`, { limit: 1 }).catch((error) => {
+    throw reworded(error, key);
+  });
   const ms = await remainingMs(key);
   if (ms !== null) throw new Refused(409, wouldLoseExpiry(ms));
 }

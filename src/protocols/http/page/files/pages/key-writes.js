@@ -1,6 +1,7 @@
 // Writes a key only if it is as the user saw it, and finds out what became of the write.
 
 import { Refused, ask, hasStatus, read, withQuery } from "../core/api.js";
+import { keyName } from "../core/format.js";
 import { keyId, toBytes } from "../core/place.js";
 
 /** After a conflict, the page looks for its own write among this many versions. */
@@ -37,6 +38,15 @@ async function explainConflict(seen, value) {
 }
 
 /**
+ * The member names only the first right that is missing: the one to read, for the write's condition.
+ * @param {unknown} error @param {Keyed} key
+ */
+export function reworded(error, key) {
+  if (!(error instanceof Refused) || error.reason !== "FORBIDDEN") return error;
+  return new Refused(403, `You may not write ${keyName(key)}. The page needs the rights to write and to read it.`);
+}
+
+/**
  * Writes a value, or deletes the key if there is none. The key is bound to `seen.session`.
  * @param {Partial<Key>} seen The version that the user saw. A new key counts as deleted at the
  *   revision that the page showed.
@@ -49,7 +59,7 @@ export async function write(seen, value) {
   try {
     await ask(value === undefined ? "DELETE" : "PUT", path, value, condition);
   } catch (error) {
-    if (!hasStatus(error, 412)) throw error;
+    if (!hasStatus(error, 412)) throw reworded(error, seen);
     await explainConflict(seen, value);
   }
 }
