@@ -60,3 +60,17 @@ export async function aRefusedWriteNamesTheWrite() {
   await sees("You may not write bank/rate", dialog);
   await leave(member);
 }
+
+export async function anEmptyListSpeaksOnlyOfWhatTheRoleSees() {
+  const member = await signedInWith("--read shop/*", "locks");
+  await sees("No lock that you may see is held. You see shop/.");
+  for (const [fragment, text] of [
+    ["", "No lock that you may see has a queue"],
+    ["sessions", "No session that you may see is open"],
+    ["keys?prefix=jobs/", "There is no key here that you may see"],
+  ]) {
+    await visit(`${member.base}/#/${fragment}`);
+    await sees(text);
+  }
+  await leave(member);
+}

@@ -10,7 +10,11 @@ import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
-import { aRefusedWriteNamesTheWrite, typedTextOutlivesTheLogin } from "./logins.js";
+import {
+  aRefusedWriteNamesTheWrite,
+  anEmptyListSpeaksOnlyOfWhatTheRoleSees,
+  typedTextOutlivesTheLogin,
+} from "./logins.js";
 import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
@@ -47,6 +51,7 @@ const TESTS = [
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,
+  anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   thePageOutlivesItsMember,
 ];
 

@@ -16,9 +16,15 @@ export const mayWrite = (name) =>
     return from === undefined ? name === key : from <= name && (!to || name < to);
   });
 
+/** @param {"read" | "lock"} right */
+const hasEverywhere = (right) => !state.user || spans(right).some((span) => span.prefix === "");
+
+export const seesAllKeys = () => hasEverywhere("read");
+export const seesAllLocks = () => hasEverywhere("read") || hasEverywhere("lock");
+
 /** Names the parts that a narrow role sees. Empty for a role that sees everything. */
 export function scope() {
-  if (!state.user || spans("read").some((span) => span.prefix === "")) return "";
+  if (seesAllKeys()) return "";
   const names = new Set(
     [...spans("read"), ...spans("lock")].map(
       ({ prefix, key, from, to }) =>

@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { counted, duration, keyName, number, shown, size } from "../core/format.js";
 import { decode, encode, filtered, href, keyId } from "../core/place.js";
-import { spans } from "../core/rights.js";
+import { seesAllKeys, spans } from "../core/rights.js";
 import { now, reload, state } from "../core/state.js";
 import { actionButton } from "../ui/action.js";
 import { LIMIT, searchField } from "../ui/filters.js";
@@ -137,7 +137,7 @@ function entries({ folders, keys }, place) {
     rows,
     key: (row) => row.id,
     selected: place.name,
-    empty: "There is no key here.",
+    empty: seesAllKeys() ? "There is no key here." : "There is no key here that you may see.",
     columns: [
       { head: "Name", kind: "top", width: "34%", cell: (row) => html`<a href=${row.href}>${row.name}</a>` },
       { head: "Value", kind: "below", cell: (row) => row.value },

@@ -4,6 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { lockName, number, shown } from "../core/format.js";
 import { filtered, lockId } from "../core/place.js";
+import { scope, seesAllLocks } from "../core/rights.js";
 import { LIMIT, chips, hostChips, pager, searchField, tabs } from "../ui/filters.js";
 import { queueTone } from "../ui/problems.js";
 import { table } from "../ui/table.js";
@@ -51,10 +52,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
           cell: (lock) => marked(shown(lock.holder.note ?? "binary"), q),
         },
       ],
-      empty: total
-        ? "No lock matches."
-        : html`${hasNodes || redis.folders.length ? "No lock has a claim" : "Nobody holds a lock"}.
-            <code>ringfence lock run NAME -- COMMAND</code> takes one.`,
+      empty: total ? "No lock matches." : noLocks(hasNodes || redis.folders.length > 0),
     }),
     pager(found, place),
     redisLocks(redis),
@@ -62,6 +60,13 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
       ? html`<p class="more"><small>ZooKeeper locks are ${link("#/locks/zk", "ephemeral nodes")}</small></p>`
       : "",
   ];
+}
+
+/** @param {boolean} hasForeignLocks */
+function noLocks(hasForeignLocks) {
+  if (!seesAllLocks()) return `No lock that you may see is held. ${scope()}.`;
+  return html`${hasForeignLocks ? "No lock has a claim" : "Nobody holds a lock"}.
+    <code>ringfence lock run NAME -- COMMAND</code> takes one.`;
 }
 
 /**

@@ -4,6 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { clock, figure, number, precise, shown } from "../core/format.js";
 import { lockId } from "../core/place.js";
+import { seesAllLocks } from "../core/rights.js";
 import { membersUp, verdict, withSafety } from "../core/verdict.js";
 import { STEPS, chart, length } from "../ui/chart.js";
 import { ring } from "../ui/icons.js";
@@ -31,7 +32,7 @@ export function view([timeline, { events }], place, overview) {
     key: lockId,
     host: (lock) => lock.holder.host,
     columns: lockColumns(overview),
-    empty: "Nobody waits for a lock.",
+    empty: seesAllLocks() ? "Nobody waits for a lock." : "No lock that you may see has a queue.",
   });
   return html`${heading(verdict(overview), { logo: ring(nodes), detail: withSafety(membersUp(overview), overview), tools: rangeTabs(place, "wide-only") })}
     ${problemList(problems)} ${lastHours(timeline, events, overview)}

@@ -4,6 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { lockName, number, program, shown } from "../core/format.js";
 import { lockId } from "../core/place.js";
+import { seesAllKeys } from "../core/rights.js";
 import { LIMIT, hostChips, pager, searchField } from "../ui/filters.js";
 import { table } from "../ui/table.js";
 import { beside, heading, marked, path, renewal, since } from "../ui/text.js";
@@ -37,7 +38,11 @@ export function view({ sessions, total, found, hosts }, place) {
       host: (session) => session.host,
       group: (session) => shown(session.host ?? "Unknown host"),
       groupHead: (name) => marked(name, q),
-      empty: total ? "No session matches." : "No session is open.",
+      empty: total
+        ? "No session matches."
+        : seesAllKeys()
+          ? "No session is open."
+          : "No session that you may see is open.",
       columns: [
         {
           head: "Program",
