@@ -1,7 +1,7 @@
 // Dialogs that stay open while the cluster changes.
 
 import assert from "node:assert/strict";
-import { button, dialog, page, sees, visit } from "./browser.js";
+import { button, dialog, heading, page, sees, visit } from "./browser.js";
 import { until } from "./members.js";
 
 export async function theReleaseDialogFollowsTheQueue({ base, session, acquire, send }) {
@@ -24,4 +24,20 @@ export async function theReleaseDialogFollowsTheQueue({ base, session, acquire, 
   await sees("indexer on web-5 no longer holds the lock", dialog);
   assert.equal(await dialog.getByLabel("Reason").inputValue(), "it hangs");
   await page.keyboard.press("Escape");
+}
+
+export async function aReasonNeedsMoreThanSpaces({ base, session, send }) {
+  const idle = await session("idler", "web-7");
+  await visit(`${base}/#/sessions/${idle}`);
+  await heading("idler");
+  await button("Close…").press("Enter");
+  for (const [reason, refusals] of [
+    ["  \u00a0", 1],
+    [" it idles ", 0],
+  ]) {
+    await dialog.getByLabel("Reason").fill(reason);
+    assert.equal(await dialog.locator("input:invalid").count(), refusals);
+  }
+  await page.keyboard.press("Escape");
+  await send("DELETE", `sessions/${idle}`);
 }

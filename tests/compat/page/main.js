@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
 import { browser, faults, page } from "./browser.js";
-import { theReleaseDialogFollowsTheQueue } from "./dialogs.js";
+import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
@@ -48,6 +48,7 @@ const TESTS = [
   anOpenVersionNeverTurnsIntoAnother,
   aWriteWithALostAnswerCountsAsSaved,
   aFailedSaveBringsTheTextBack,
+  aReasonNeedsMoreThanSpaces,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,

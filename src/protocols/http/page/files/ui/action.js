@@ -37,7 +37,15 @@ export function actionButton(label, action, kind = "small", { name, immediate } 
 /** @param {string} hint */
 export const reasonField = (hint = "goes into the member's log") =>
   html`<label class="field"
-    ><b>Reason</b> <small>${hint}</small><input name="reason" required autofocus autocomplete="off" maxlength="500"
+    ><b>Reason</b> <small>${hint}</small
+    ><input
+      name="reason"
+      required
+      pattern=".*\\S.*"
+      title="A reason needs more than spaces"
+      autofocus
+      autocomplete="off"
+      maxlength="500"
   /></label>`;
 
 /** @param {unknown} error */
