@@ -22,6 +22,7 @@ import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
 import {
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
+  joinersShowOnlyOutsideWordsAndEmoji,
   theHistoryMarksTheLineThatChanged,
 } from "./values.js";
 import { aFailedSaveBringsTheTextBack, aWriteWithALostAnswerCountsAsSaved } from "./writes.js";
@@ -49,6 +50,7 @@ const TESTS = [
   aWriteWithALostAnswerCountsAsSaved,
   aFailedSaveBringsTheTextBack,
   aReasonNeedsMoreThanSpaces,
+  joinersShowOnlyOutsideWordsAndEmoji,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,

@@ -40,3 +40,15 @@ export async function anOpenVersionNeverTurnsIntoAnother({ base, put }) {
   await sees(`The version of revision ${revision} isn't here`);
   assert.equal(await page.locator(".value").count(), 0);
 }
+
+export async function joinersShowOnlyOutsideWordsAndEmoji({ base, put }) {
+  const persian = "می\u200cخواهم";
+  const emoji = "👩🏽\u200d💻 🏳\ufe0f\u200d🌈";
+  await put("joiners", `${persian} ${emoji} ad\u200dmin ${persian}\u200c\u202e`);
+  await visit(`${base}/#/keys/joiners`);
+  await heading("joiners version 1");
+  assert.equal(
+    await page.locator(".value").textContent(),
+    `${persian} ${emoji} ad\\u{200d}min ${persian}\\u{200c}\\u{202e}`,
+  );
+}

@@ -55,12 +55,29 @@ export const zone = () => new Date().toTimeString().replace(/.*?GMT(...)(..).*/,
 /** Characters that could hide or reorder other text, or end a line. */
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
+/** A letter or a mark of a script whose spelling needs joiners. */
+const JOINING = `[${"Arab Syrc Nkoo Mong Deva Beng Guru Gujr Orya Taml Telu Knda Mlym Sinh"
+  .split(" ")
+  .map((script) => `\\p{scx=${script}}`)
+  .join("")}](?<=[\\p{L}\\p{M}])`;
+
+/** Invisible characters that are part of a word or an emoji. Elsewhere they could disguise a name. */
+const SPELLING = [
+  `(?<=${JOINING})[\\u200c\\u200d](?=${JOINING})`,
+  "(?<=\\p{ExtPict}[\\ufe0f\\p{EMod}]?)\\u200d(?=\\p{ExtPict})",
+  // The flags of England, Scotland and Wales.
+  "\\u{1f3f4}\\u{e0067}\\u{e0062}[\\u{e0061}-\\u{e007a}]{3}\\u{e007f}",
+];
+
+const SPELLING_OR_INVISIBLE = new RegExp(`(${SPELLING.join("|")})|${INVISIBLE.source}`, "gu");
+
 /**
  * Users' text with invisible characters spelled out, or the base64 of bytes that aren't text.
  * @param {string | undefined} text
  */
 export const shown = (text, base64 = "") =>
-  text?.replace(INVISIBLE, (odd) => `\\u{${odd.codePointAt(0)?.toString(16)}}`) ?? `base64:${base64}`;
+  text?.replace(SPELLING_OR_INVISIBLE, (odd, spelling) => spelling ?? `\\u{${odd.codePointAt(0)?.toString(16)}}`) ??
+  `base64:${base64}`;
 
 /** @param {Named} lock */
 export const lockName = (lock) => shown(lock.name, lock.name_base64);
