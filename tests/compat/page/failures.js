@@ -4,11 +4,27 @@ import assert from "node:assert/strict";
 import { audit, button, confirm, expectFaults, heading, link, page, row, sees, visit } from "./browser.js";
 import { threeMembers } from "./members.js";
 
+async function theMembersFitEveryWidth() {
+  const usual = page.viewportSize();
+  await button("Make leader…").first().waitFor();
+  for (const width of [1000, 1024, 1100, 1280, 1339, 1340]) {
+    await page.setViewportSize({ ...usual, width });
+    const cut = await page.locator(".members").evaluate((members) => {
+      const edge = (element) => Math.round(element.getBoundingClientRect().right);
+      const buttons = [...members.querySelectorAll("button")];
+      return buttons.filter((one) => edge(one) > Math.min(edge(members), edge(one.closest("td")))).length;
+    });
+    assert.equal(cut, 0, `buttons are cut off at ${width} pixels`);
+  }
+  await page.setViewportSize(usual);
+}
+
 export async function thePageOutlivesItsMember() {
   const [first, second, third] = await threeMembers();
   await first.acquire("jobs/nightly", await first.session("backup", "web-1"));
   await visit(`${first.base}/#/cluster`);
   await heading("Safe if one member fails");
+  await theMembersFitEveryWidth();
   await button("Make leader…").first().press("Enter");
   await page.keyboard.type("maintenance");
   await confirm("Hand over", /Node \d leads now/);
