@@ -8,6 +8,7 @@ import { browser, faults, page } from "./browser.js";
 import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
+import { onlyARenewalShowsThatAHolderLives } from "./leases.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import {
@@ -55,6 +56,7 @@ const TESTS = [
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
+  onlyARenewalShowsThatAHolderLives,
   thePageOutlivesItsMember,
 ];
 

@@ -63,7 +63,7 @@ export async function until(what, holds) {
 
 async function startMember(port, words) {
   const base = `http://127.0.0.1:${port}`;
-  const child = start(server, words);
+  let child = start(server, words);
   const send = async (method, path, body) => {
     const response = await fetch(`${base}/v1/${path}`, { method, body, headers: { Accept: "application/json" } });
     assert.ok(response.ok, `${method} ${path}: ${response.status}`);
@@ -73,6 +73,11 @@ async function startMember(port, words) {
     base,
     send,
     kill: () => child.kill("SIGKILL"),
+    /** Kills the member if it runs, and starts it on its data. */
+    async restart() {
+      if (child.kill("SIGKILL")) await once(child, "exit");
+      child = start(server, words);
+    },
     put: (key, value) => send("PUT", `kv/${encodeURIComponent(key)}`, value),
     session: async (program, host) =>
       (await send("POST", `sessions?ttl=1h&owner=${encodeURIComponent(`${host} ringfence[4411]: ${program}`)}`))
@@ -95,16 +100,17 @@ export async function oneMember() {
 export async function threeMembers() {
   const ports = await freePorts(6);
   const ids = [1, 2, 3];
+  const directory = mkdtempSync(join(home, "cluster-"));
   const addresses = (id, kind) =>
     `client_${kind} = "127.0.0.1:${ports[id - 1]}"\npeer_${kind} = "127.0.0.1:${ports[id + 2]}"`;
   const founders = ids.map((id) => `[[members]]\nid = ${id}\n${addresses(id, "address")}`);
   return Promise.all(
     ids.map((id) => {
-      const file = join(home, `node${id}.toml`);
+      const file = join(directory, `node${id}.toml`);
       const own = [
         `cluster = "page"`,
         `node_id = ${id}`,
-        `data_dir = "${home}/node${id}"`,
+        `data_dir = "${directory}/node${id}"`,
         // With the defaults, a busy machine causes elections in the middle of a test.
         "election_timeout_ms_min = 3000",
         "election_timeout_ms_max = 5000",

@@ -10,6 +10,7 @@ macro_rules! files {
 pub const FILES: &[(&str, &[u8])] = files![
     "core/api.js",
     "core/format.js",
+    "core/leases.js",
     "core/place.js",
     "core/rights.js",
     "core/settings.js",

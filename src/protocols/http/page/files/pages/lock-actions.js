@@ -3,9 +3,10 @@
 import { html } from "../lit/lit-html.js";
 import { ask, read, withQuery } from "../core/api.js";
 import { age, commandLine, lockName, program, programOnHost } from "../core/format.js";
+import { standing } from "../core/leases.js";
 import { lockId } from "../core/place.js";
 import { reasonField } from "../ui/action.js";
-import { holder, isLate } from "../ui/text.js";
+import { holder } from "../ui/text.js";
 
 const REASON_HINT = "goes into the history and the audit trail";
 /** The lock's page lists at most this many claims, so a dialog finds its own among them. */
@@ -63,7 +64,7 @@ function ended({ holders, waiters, owning, waiting }, claim) {
 function effectOfRelease(lock, claim) {
   const { lease } = lock.holders.find(({ token }) => token === claim.token) ?? claim;
   const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
-  const renews = lease && !isLate(lease) ? "renews its lease and " : "";
+  const renews = lease && standing(lease, claim.claimed_wall_ms) === "renewed" ? "renews its lease and " : "";
   const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
   return html`<dl>
     ${party("Loses it", claim, `It ${renews}may go on writing. Only storage that checks tokens refuses it.`)}

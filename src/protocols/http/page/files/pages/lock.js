@@ -3,6 +3,7 @@
 import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { clock, counted, duration, keyName, lockName, number, precise, program, shown, zone } from "../core/format.js";
+import { resumedAt, standing } from "../core/leases.js";
 import { filtered } from "../core/place.js";
 import { isAdmin } from "../core/rights.js";
 import { now } from "../core/state.js";
@@ -17,7 +18,6 @@ import {
   heading,
   holder,
   holderLink,
-  isLate,
   link,
   moment,
   path,
@@ -87,18 +87,24 @@ function extent({ name = "", history_since_wall_ms }, isOfKeys) {
   return `${what} since ${clock(history_since_wall_ms)}, ${zone()}`;
 }
 
+/** @param {Lease} lease @param {number} claimedAt */
+function leaseFact(lease, claimedAt) {
+  const meanings = {
+    renewed: "the holder is alive",
+    late: `runs out in ${duration(lease.ttl_ms - lease.renewed_ms_ago)}`,
+    unknown: "this member sees no renewals now",
+    unconfirmed: `since the cluster resumed at ${clock(resumedAt(), true)}`,
+  };
+  return fact("Lease", renewal(lease, claimedAt), meanings[standing(lease, claimedAt)]);
+}
+
 /** @param {LockStory} lock @param {Holder} claim */
 function facts({ owning, usual_hold_ms }, claim) {
   const { lease } = claim;
   return [
     fact(owning > 1 ? "First holder" : "Holder", program(claim), whereabouts(claim)),
     fact("Held for", since(claim.granted_wall_ms), usual_hold_ms === null ? "" : `usually ${precise(usual_hold_ms)}`),
-    lease &&
-      fact(
-        "Lease",
-        renewal(lease),
-        isLate(lease) ? `runs out in ${duration(lease.ttl_ms - lease.renewed_ms_ago)}` : "the holder is alive",
-      ),
+    lease && leaseFact(lease, claim.claimed_wall_ms),
     fact("Token", number(claim.token), claim.mode),
     fact(
       "Note",
@@ -118,7 +124,7 @@ const holders = (lock, rows) =>
       { head: "Holder", kind: "top", cell: holderLink },
       { head: "Held for", kind: "figure top-end", width: 100, cell: (claim) => since(claim.granted_wall_ms) },
       { head: "Token", kind: "figure below-end", width: 190, cell: (claim) => number(claim.token) },
-      { head: "Lease", kind: "below", cell: (claim) => claim.lease && renewal(claim.lease) },
+      { head: "Lease", kind: "below", cell: (claim) => claim.lease && renewal(claim.lease, claim.claimed_wall_ms) },
       { head: "Note", kind: "quiet", cell: (claim) => shown(claim.note ?? "binary") },
       {
         head: "",

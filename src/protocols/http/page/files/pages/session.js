@@ -49,7 +49,7 @@ export function view([{ sessions }, { locks, found }, details], place, overview)
     html`<dl class="facts">
       ${fact("Session", session.session, whereabouts(session))}
       ${fact("Open for", since(session.opened_wall_ms), `since ${clock(session.opened_wall_ms)}`)}
-      ${fact("Lease", renewal(session), `${duration(session.ttl_ms - session.renewed_ms_ago)} of ${precise(session.ttl_ms)} left`)}
+      ${fact("Lease", renewal(session, session.opened_wall_ms), `${duration(session.ttl_ms - session.renewed_ms_ago)} of ${precise(session.ttl_ms)} left`)}
     </dl>`,
     section("Locks", `holds ${number(session.holds)}, waits for ${number(session.waits)}`, [
       table({

@@ -53,7 +53,7 @@ export function view({ sessions, total, found, hosts }, place) {
           ],
         },
         { head: "Locks", kind: "below", cell: locks },
-        { head: "Lease", kind: "top-end", width: 200, cell: renewal },
+        { head: "Lease", kind: "top-end", width: 200, cell: (session) => renewal(session, session.opened_wall_ms) },
         {
           head: "Keys",
           kind: "figure wide-only",

@@ -2,6 +2,7 @@
 
 import { html } from "../lit/lit-html.js";
 import { age, clock, duration, program, shown } from "../core/format.js";
+import { resumedAt, standing } from "../core/leases.js";
 
 /**
  * Marks the first match of a search, as far as it lies in the slice `from`..`to`.
@@ -52,18 +53,18 @@ export const moment = (wall, withSeconds = false) => time(wall, clock(wall, with
 
 export const pulse = html`<span class="pulse"></span>`;
 
-/**
- * Clients renew after a third of the lease, so this one has missed a renewal.
- * @param {Lease} lease
- */
-export const isLate = (lease) => lease.renewed_ms_ago > (lease.ttl_ms * 2) / 3;
-
-/** @param {Lease} lease */
-export const renewal = (lease) =>
-  html`<span class=${isLate(lease) ? "warning" : ""}
-    >${pulse}
-    ${isLate(lease) ? `Silent for ${duration(lease.renewed_ms_ago)}` : `Renewed ${duration(lease.renewed_ms_ago)} ago`}</span
-  >`;
+/** @param {Lease} lease @param {number} aliveAt See `standing`. */
+export function renewal(lease, aliveAt) {
+  const elapsed = duration(lease.renewed_ms_ago);
+  return {
+    renewed: html`<span>${pulse} Renewed ${elapsed} ago</span>`,
+    late: html`<span class="warning">${pulse} Silent for ${elapsed}</span>`,
+    unknown: html`<span class="quiet">Not known</span>`,
+    unconfirmed: html`<span class="quiet" title="Since the cluster resumed at ${clock(resumedAt(), true)}"
+      >No renewal seen yet</span
+    >`,
+  }[standing(lease, aliveAt)];
+}
 
 /** @param {string} name @param {unknown} value @param {unknown} detail */
 export const fact = (name, value, detail) =>
