@@ -21,7 +21,7 @@ export async function aRedisLockKeepsItsExpiry({ base, redisPort }) {
   await visit(`${base}/#/keys/redis%2F0%2Faudit`);
   await sees("worker-2", page.locator(".value"));
   for (const [opener, verb] of [
-    ["Edit", "Save as version 3"],
+    ["Edit", "Save as version 2"],
     ["Restore…", "Restore"],
   ]) {
     await button(opener).press("Enter");
@@ -29,6 +29,7 @@ export async function aRedisLockKeepsItsExpiry({ base, redisPort }) {
     await dialog.getByRole("alert").or(page.locator("#notice")).waitFor();
     assert.equal(await redis("PEXPIRETIME audit"), end);
     await sees("SET with KEEPTTL", dialog.getByRole("alert"));
+    await sees(/redis-cli -n 0 SET audit worker-. KEEPTTL/, dialog);
     await page.keyboard.press("Escape");
   }
 

@@ -92,7 +92,7 @@ export const programOnHost = (who) => program(who) + (who.host ? ` on ${shown(wh
  * Quotes a word for a shell. Invisible characters become escapes, which are safe to paste.
  * @param {string} word
  */
-function quoted(word) {
+export function quoted(word) {
   if (/^[\w./:@%+=-]+$/.test(word)) return word;
   const escape = (/** @type {string} */ odd) => `'$'${encodeURIComponent(odd).replaceAll("%", "\\x")}''`;
   return `'${word.replaceAll("'", "'\\''").replace(INVISIBLE, escape)}'`;

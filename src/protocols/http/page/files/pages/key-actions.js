@@ -1,7 +1,7 @@
 // Creates, edits, restores and deletes keys. Each write fails if the key has changed meanwhile.
 
 import { html } from "../lit/lit-html.js";
-import { commandLine, keyName, shown } from "../core/format.js";
+import { commandLine, keyName, quoted, shown } from "../core/format.js";
 import { toBytes } from "../core/place.js";
 import { state } from "../core/state.js";
 import { withLineEnds } from "../core/values.js";
@@ -15,12 +15,27 @@ const INLINE_MAX = 200;
 const keyCommand = (verb, { key, key_base64 = "" }, flags = []) =>
   commandLine(verb, [key ?? key_base64], key === undefined ? ["--base64", ...flags] : flags);
 
+/** @param {string} value */
+const needsFile = (value) => value.length > INLINE_MAX || value.includes("\n");
+
 /** @param {Partial<Key>} key @param {string} [value] */
 function putCommand(key, value) {
   const flags = !key.session ? [] : key.deleted ? ["--session", key.session] : ["--keep-session"];
-  if (key.key === undefined || value === undefined || value.length > INLINE_MAX || value.includes("\n"))
+  if (key.key === undefined || value === undefined || needsFile(value))
     return keyCommand("kv put", key, [...flags, "--file", "FILE"]);
   return commandLine("kv put", [key.key, value], flags);
+}
+
+/**
+ * `kv put` would clear the expiry of a Redis key, so its strings get Redis' own command.
+ * @param {Key} key @param {string} [value]
+ */
+function replaceCommand(key, value) {
+  const [, database, name] = /^redis\/(\d+)\/(.*)/s.exec(key.key ?? "") ?? [];
+  if (name === undefined || value === undefined || key.deleted || key.session) return putCommand(key, value);
+  return needsFile(value)
+    ? `redis-cli -n ${database} -X VALUE SET ${quoted(name)} VALUE KEEPTTL <FILE`
+    : `redis-cli -n ${database} SET ${quoted(name)} ${quoted(value)} KEEPTTL`;
 }
 
 const valueField = (value = "") =>
@@ -59,7 +74,7 @@ export const edit = (key) => ({
   body: editor(key),
   follow: async () => editor(key, await expiryNote(key)),
   verb: `Save as version ${key.version + 1}`,
-  command: ({ value = key.value }) => putCommand(key, value),
+  command: ({ value = key.value }) => replaceCommand(key, value),
   async send({ value = "" }) {
     await refuseIfExpiring(key);
     await write(key, withLineEnds(value, key.value ?? ""));
@@ -80,7 +95,7 @@ export function restore(old, newest) {
     body: body(""),
     follow: async () => body(await (newest.deleted ? revivalNote(old) : expiryNote(newest))),
     verb: "Restore",
-    command: (fields) => putCommand(target(fields), old.value),
+    command: (fields) => replaceCommand(target(fields), old.value),
     async send(fields) {
       if (!newest.deleted) await refuseIfExpiring(newest);
       await write(target(fields), old.value ?? toBytes(old.value_base64 ?? ""));
