@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import os
 import re
 import shutil
@@ -24,6 +26,25 @@ until curl -fsS --cacert ca.pem "https://${hosts[0]}:7601/readyz" >/dev/null; do
 echo "speaks TLS"
 ringfence --credentials web.token kv put other/key value || echo "outside its role: $?"
 HOME=$TMPDIR ringfence kv put app/key value || echo "without a login: $?"
+"""
+
+# Consul takes values of up to 512 KiB.
+CONSUL_KEYS = {"app/": b"", "app/motd": b"two\nlines\n\n", "state": bytes(range(256)) * 2048}
+BEFORE_COPY = """
+ringfenced --dev --client-listen 127.0.0.1:7601 --peer-listen 127.0.0.1:7611 >server.log 2>&1 &
+await_output 'is ready on' server.log
+export RINGFENCE_ENDPOINTS=127.0.0.1:7601
+consul() { cat "$exported"; }
+"""
+AFTER_COPY = """
+exported=missing.json copy || echo "without Consul: failed"
+exported=with-long-key.json copy || echo "with a long key: failed"
+ringfence kv delete --prefix app/
+ringfence kv delete state
+exported=keys.json copy
+for key in app/ app/motd state; do
+    ringfence kv get --raw "$key" >"copied-$(tr -cd a-z <<<"$key")"
+done
 """
 
 
@@ -80,12 +101,31 @@ def next_week(sandbox: Sandbox) -> None:
     print("the commands of docs/run-it-next-week.md work")
 
 
+def from_consul(sandbox: Sandbox) -> None:
+    if not shutil.which("jq"):
+        skip("the commands of docs/from-consul.md need jq")
+        return
+    long_key = "k" * 20_000
+    for name, keys in (("keys", CONSUL_KEYS), ("with-long-key", {long_key: b"", **CONSUL_KEYS})):
+        export = [{"key": key, "value": base64.b64encode(keys[key]).decode()} for key in keys]
+        (sandbox.checkout / f"{name}.json").write_text(json.dumps(export), encoding="utf-8")
+    page = (ROOT / "docs/from-consul.md").read_text(encoding="utf-8")
+    [recipe] = re.findall(r"```sh\n([^`]*consul kv export[^`]*)```", page)
+    sandbox.environment["PATH"] = f"{sandbox.checkout}/target/debug:{os.environ['PATH']}"
+    expected = ["without Consul: failed", f"not copied: {long_key}", "with a long key: failed"]
+    sandbox.run(f"{BEFORE_COPY}copy() {{\n{recipe}}}{AFTER_COPY}", expected)
+    for key, value in CONSUL_KEYS.items():
+        if (sandbox.checkout / f"copied-{key.replace('/', '')}").read_bytes() != value:
+            sys.exit(f"the recipe of docs/from-consul.md has changed the value of {key}")
+    print("the commands of docs/from-consul.md work")
+
+
 def main() -> None:
     for tool in TOOLS:
         if not shutil.which(tool):
             skip(f"the manual's commands need {tool}")
             return
-    for test in (readme, tutorial, next_week):
+    for test in (readme, tutorial, next_week, from_consul):
         with temporary_sandbox(Path(sys.argv[1])) as sandbox:
             test(sandbox)
 
