@@ -2,18 +2,7 @@
 
 import assert from "node:assert/strict";
 import { button, confirm, dialog, expectFaults, heading, page, sees, visit } from "./browser.js";
-
-/** Lets `handle` answer the page's next PUT of this key. Returns a function that ends the rule. */
-async function interceptWrite(key, handle) {
-  const pattern = `**/v1/kv/${key}`;
-  let isUsed = false;
-  await page.route(pattern, (route) => {
-    if (isUsed || route.request().method() !== "PUT") return route.fallback();
-    isUsed = true;
-    return handle(route);
-  });
-  return () => page.unroute(pattern);
-}
+import { until } from "./members.js";
 
 async function startEditing(base, key, text) {
   await visit(`${base}/#/keys/${key}`);
@@ -25,32 +14,41 @@ async function startEditing(base, key, text) {
 export async function aWriteWithALostAnswerCountsAsSaved({ base, put, send }) {
   await put("motto", "before");
   await startEditing(base, "motto", "after");
-  const stop = await interceptWrite("motto", async (route) => {
-    await route.fetch({ timeout: 0 });
-    await route.abort();
+  await page.evaluate(() => {
+    const { fetch } = window;
+    window.fetch = async (path, options) => {
+      if (options?.method !== "PUT") return fetch(path, options);
+      window.fetch = fetch;
+      await fetch(path, { ...options, signal: null });
+      throw new TypeError("Failed to fetch");
+    };
   });
   await button("Save as version 2", dialog).press("Enter");
   await sees("The change may still have happened", dialog);
   await confirm("Save as version 2", "Saved version 2");
-  await stop();
   const { value, version } = await send("GET", "kv/motto");
   assert.deepEqual({ value, version }, { value: "after", version: 2 });
-  expectFaults(/net::ERR_FAILED|status of 412/);
+  expectFaults(/status of 412/);
 }
 
 export async function aFailedSaveBringsTheTextBack({ base, put }) {
   await put("draft", "before");
   await startEditing(base, "draft", "a long text");
-  const sent = Promise.withResolvers();
-  const stop = await interceptWrite("draft", sent.resolve);
+  // The write waits inside the page, where no timeout can end it before the dialog is closed.
+  await page.evaluate(() => {
+    const { fetch } = window;
+    window.fetch = (path, options) => {
+      if (options?.method !== "PUT") return fetch(path, options);
+      window.fetch = fetch;
+      return new Promise((_, reject) => (window.failWrite = () => reject(new TypeError("Failed to fetch"))));
+    };
+  });
   await button("Save as version 2", dialog).press("Enter");
-  const route = await sent.promise;
+  await until("the write", () => page.evaluate(() => "failWrite" in window));
   await page.keyboard.press("Escape");
-  await route.abort();
-  // On a busy machine, the page may give up on the answer before Escape closes the dialog.
-  await page.locator("dialog [role=alert]").waitFor();
+  await page.locator("dialog").waitFor({ state: "detached" });
+  await page.evaluate(() => window.failWrite());
+  await sees("The member didn't answer", dialog);
   assert.equal(await dialog.getByLabel("Value").inputValue(), "a long text");
   await page.keyboard.press("Escape");
-  await stop();
-  expectFaults(/net::ERR_FAILED/);
 }
