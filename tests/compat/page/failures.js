@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { audit, button, confirm, expectFaults, heading, link, page, row, sees, visit } from "./browser.js";
-import { threeMembers } from "./members.js";
+import { holdNightlyJob, threeMembers } from "./members.js";
 
 async function theMembersFitEveryWidth() {
   const usual = page.viewportSize();
@@ -21,7 +21,7 @@ async function theMembersFitEveryWidth() {
 
 export async function thePageOutlivesItsMember() {
   const [first, second, third] = await threeMembers();
-  await first.acquire("jobs/nightly", await first.session("backup", "web-1"));
+  await holdNightlyJob(first);
   await visit(`${first.base}/#/cluster`);
   await heading("Safe if one member fails");
   await theMembersFitEveryWidth();

@@ -2,15 +2,14 @@
 
 import assert from "node:assert/strict";
 import { expectFaults, page, sees, visit } from "./browser.js";
-import { threeMembers, until } from "./members.js";
+import { holdNightlyJob, threeMembers, until } from "./members.js";
 
 /** With a renewal this old, a clock that lags on a busy machine can't make it look new. */
 const SILENCE_MS = 10_000;
 
 export async function onlyARenewalShowsThatAHolderLives() {
   const [first, second, third] = await threeMembers();
-  const holder = await first.session("backup", "web-1");
-  await first.acquire("jobs/nightly", holder);
+  const holder = await holdNightlyJob(first);
   const lease = async () => (await first.send("GET", "browse/lock?name=jobs/nightly")).holders[0].lease;
   await until("the renewal to age", async () => (await lease()).renewed_ms_ago > SILENCE_MS);
   await visit(`${first.base}/#/locks/jobs%2Fnightly`);

@@ -122,3 +122,13 @@ export async function threeMembers() {
     }),
   );
 }
+
+/** Takes the lock `jobs/nightly`, and returns the session. A new cluster may still change its leader. */
+export async function holdNightlyJob(member) {
+  let holder;
+  await until("the lock", async () => {
+    holder ??= await member.session("backup", "web-1");
+    return member.acquire("jobs/nightly", holder);
+  });
+  return holder;
+}
