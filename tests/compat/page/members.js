@@ -123,7 +123,7 @@ export async function threeMembers() {
   );
 }
 
-/** Takes the lock `jobs/nightly`, and returns the session. A new cluster may still change its leader. */
+/** Returns the holder's session. Retries, because a new cluster may still change its leader. */
 export async function holdNightlyJob(member) {
   let holder;
   await until("the lock", async () => {

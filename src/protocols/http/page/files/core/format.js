@@ -61,7 +61,7 @@ const JOINING = `[${"Arab Syrc Nkoo Mong Deva Beng Guru Gujr Orya Taml Telu Knda
   .map((script) => `\\p{scx=${script}}`)
   .join("")}](?<=[\\p{L}\\p{M}])`;
 
-/** Invisible characters that are part of a word or an emoji. Elsewhere they could disguise a name. */
+/** Invisible parts of a word or an emoji. Elsewhere these characters could disguise a name. */
 const SPELLING = [
   `(?<=${JOINING})[\\u200c\\u200d](?=${JOINING})`,
   "(?<=\\p{ExtPict}[\\ufe0f\\p{EMod}]?)\\u200d(?=\\p{ExtPict})",

@@ -38,7 +38,7 @@ async function explainConflict(seen, value) {
 }
 
 /**
- * The member names only the first right that is missing: the one to read, for the write's condition.
+ * The member names only the first missing right: the one to read, for the write's condition.
  * @param {unknown} error @param {Keyed} key
  */
 export function reworded(error, key) {

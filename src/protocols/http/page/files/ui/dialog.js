@@ -38,7 +38,7 @@ export function openDialog(label, view, kind = "") {
     draw,
     close: () => dialog.close(),
     reopen: () => show(dialog),
-    /** @param {() => unknown} listener Runs after each refresh of the page, while the dialog is open. */
+    /** @param {() => unknown} listener Runs after each refresh, while the dialog is open. */
     onRefresh: (listener) => dialog.addEventListener("refreshed", listener),
   };
 }
