@@ -60,7 +60,7 @@ install_common() {
         curl:curl ps:procps openssl:openssl flock:util-linux shellcheck:shellcheck systemd-analyze:systemd) \
         $(missing_packages php-cli) || code=1
     install_packages $(missing mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs \
-        strace:strace less:less) || code=1
+        strace:strace less:less jq:jq) || code=1
     # For the benchmark's etcd client.
     install_packages $(missing_packages protobuf-compiler libprotobuf-dev) || code=1
     unpack_packages $(missing promtool:prometheus etcd:etcd-server etcdctl:etcd-client) || code=1
