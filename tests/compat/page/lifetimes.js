@@ -20,18 +20,17 @@ export async function aRedisLockKeepsItsExpiry({ base, redisPort }) {
   const end = await redis("PEXPIRETIME audit");
   await visit(`${base}/#/keys/redis%2F0%2Faudit`);
   await sees("worker-2", page.locator(".value"));
-  for (const [opener, verb] of [
-    ["Edit", "Save as version 2"],
-    ["Restore…", "Restore"],
-  ]) {
-    await button(opener).press("Enter");
-    await button(verb, dialog).press("Enter");
-    await dialog.getByRole("alert").or(page.locator("#notice")).waitFor();
-    assert.equal(await redis("PEXPIRETIME audit"), end);
-    await sees("SET with KEEPTTL", dialog.getByRole("alert"));
-    await sees(/redis-cli -n 0 SET audit worker-. KEEPTTL/, dialog);
-    await page.keyboard.press("Escape");
-  }
+  await button("Edit").press("Enter");
+  await dialog.getByLabel("Value").fill("worker-3");
+  await sees("keeps that expiry", dialog);
+  await sees("redis-cli -n 0 SET audit worker-3 KEEPTTL", dialog);
+  await confirm("Save as version 2", "Saved version 2");
+  assert.equal(await redis("PEXPIRETIME audit"), end);
+  await sees("worker-3", page.locator(".value"));
+  await button("Restore…").last().press("Enter");
+  await confirm("Restore", "Restored version 1");
+  assert.equal(await redis("PEXPIRETIME audit"), end);
+  await sees("worker-1", page.locator(".value"));
 
   await redis("DEL audit");
   await heading("deleted");

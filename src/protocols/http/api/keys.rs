@@ -9,7 +9,7 @@ use axum::{
 };
 use bytes::Bytes;
 use ringfence_core::{
-    Compare, Delete, KeyVersion, Put, Refusal, Relation, Span, Target,
+    Compare, Delete, KeyVersion, Put, PutEnd, Refusal, Relation, Span, Target,
     limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX, key_bytes_max},
     query::{KeyHistory, Page, Range, Select, Stats},
 };
@@ -48,6 +48,8 @@ const BEGINS: Param = Param::new("prefix", "Only keys with this prefix, which ne
 const KEYS_ONLY: Param = Param::new("keys_only", "Without values.", Kind::Flag);
 const SESSION: Param =
     Param::new("session", "Binds the key to this session. The key is deleted when the session ends.", Kind::Session);
+const KEEP_EXPIRY: Param =
+    Param::new("keep_expiry", "Keeps the expiry that a Redis client has set. Other writes clear it.", Kind::Flag);
 const HOLDS: Param = Param::new("holds", "LOCK=TOKEN: only while this token owns the lock.", Kind::Holds);
 const ALL: Param = Param::new("all", "Confirms that all keys below the path are to be deleted.", Kind::Flag).needed();
 const MATCHES: Param = Param::new(
@@ -68,7 +70,7 @@ pub const ROUTES: &[Route] = &[
         .headers(&[&LAST_EVENT_ID]),
     Route::new(Method::PUT, "/v1/kv/{key}", Gives::json::<Written>(), |ask| Box::pin(put(ask)))
         .about("Writes a key; the body is its value, as it is.")
-        .params(&[&SESSION, &HOLDS])
+        .params(&[&SESSION, &KEEP_EXPIRY, &HOLDS])
         .headers(&[&MATCHES, &MATCHES_NOT])
         .takes("The value."),
     Route::new(Method::DELETE, "/v1/kv/{key}", Gives::json::<Deleted>(), |ask| Box::pin(delete(ask)))
@@ -254,7 +256,8 @@ fn above(prefix: Bytes, after: Option<Bytes>) -> Span {
 async fn put(mut ask: Ask) -> Answer {
     let compare = conditions(&ask)?;
     let value = ask.value().await?;
-    let put = Put { session: ask.params.session(&SESSION), ..Put::new(ask.name.clone(), value) };
+    let end = if ask.params.flag(&KEEP_EXPIRY) { PutEnd::Keep } else { PutEnd::Never };
+    let put = Put { session: ask.params.session(&SESSION), end, ..Put::new(ask.name.clone(), value) };
     let writes::Written { key, revision, .. } = ask.service.write(If(compare, put), None).await?.ok_or_else(changed)?;
     let mut response = done(&Written { key: key.as_ref().into(), revision })?;
     let tag = HeaderValue::try_from(tag(revision, "")).map_err(|_| Problem::unexpected())?;

@@ -5,7 +5,7 @@ import { commandLine, keyName, quoted, shown } from "../core/format.js";
 import { toBytes } from "../core/place.js";
 import { state } from "../core/state.js";
 import { withLineEnds } from "../core/values.js";
-import { expiryNote, refuseIfExpiring, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
+import { expiryNote, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 import { write } from "./key-writes.js";
 
 /** A longer value appears in the command as a file. */
@@ -76,7 +76,6 @@ export const edit = (key) => ({
   verb: `Save as version ${key.version + 1}`,
   command: ({ value = key.value }) => replaceCommand(key, value),
   async send({ value = "" }) {
-    await refuseIfExpiring(key);
     await write(key, withLineEnds(value, key.value ?? ""));
     return `Saved version ${key.version + 1} of ${keyName(key)}`;
   },
@@ -97,7 +96,6 @@ export function restore(old, newest) {
     verb: "Restore",
     command: (fields) => replaceCommand(target(fields), old.value),
     async send(fields) {
-      if (!newest.deleted) await refuseIfExpiring(newest);
       await write(target(fields), old.value ?? toBytes(old.value_base64 ?? ""));
       return `Restored version ${old.version} of ${keyName(old)}`;
     },

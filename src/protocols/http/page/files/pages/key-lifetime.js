@@ -1,11 +1,11 @@
 // How long a key lives, and what a write from the page would do to that.
 
 import { html } from "../lit/lit-html.js";
-import { Refused, read } from "../core/api.js";
+import { read } from "../core/api.js";
 import { duration, programOnHost } from "../core/format.js";
 import { keyId } from "../core/place.js";
 import { scope } from "../core/rights.js";
-import { reworded } from "./key-writes.js";
+import { mayExpire } from "./key-writes.js";
 
 /**
  * Reads the time until the key's own expiry. Null if it has none.
@@ -18,27 +18,10 @@ async function remainingMs(key) {
   return keys.find((row) => keyId(row) === keyId(key))?.remaining_ms ?? null;
 }
 
-/** @param {number} ms */
-const wouldLoseExpiry = (ms) =>
-  `This key expires in ${duration(ms)}, and a write from here would make it permanent. Change it with a Redis client: SET with KEEPTTL keeps the expiry.`;
-
-/**
- * The HTTP API clears a key's expiry with each write, after which a Redis lock would never end.
- * @param {Key} key
- */
-export async function refuseIfExpiring(key) {
-  // A linearizable read returns only after this member has applied the latest expiry.
-  await read(`/v1/kv/${keyId(key)}?history`, { limit: 1 }).catch((error) => {
-    throw reworded(error, key);
-  });
-  const ms = await remainingMs(key);
-  if (ms !== null) throw new Refused(409, wouldLoseExpiry(ms));
-}
-
 /** @param {Key} key */
 export async function expiryNote(key) {
   const ms = await remainingMs(key);
-  return ms === null ? "" : html`<p class="warning">${wouldLoseExpiry(ms)}</p>`;
+  return ms === null ? "" : html`<p>The key expires in ${duration(ms)}, and keeps that expiry.</p>`;
 }
 
 /** @param {string} why */
@@ -61,11 +44,11 @@ export async function revivalNote({ session }) {
 }
 
 /**
- * Only Redis' keys can expire, and their versions don't record whether they did.
+ * A key's versions don't record whether it had an expiry.
  * @param {Key} old
  */
-export function unknownExpiryNote({ key, key_base64 = "", session }) {
-  if (session || !(key ?? atob(key_base64)).startsWith("redis/")) return "";
+export function unknownExpiryNote(old) {
+  if (!mayExpire(old)) return "";
   return consent("The restored key has no expiry. If it is a Redis lock, it never ends.");
 }
 

@@ -9,6 +9,13 @@ const VERSIONS_MAX = 20;
 
 /** @typedef {string | Uint8Array<ArrayBuffer> | undefined} Value A deletion has none. */
 
+/**
+ * Only Redis' clients set an expiry, and a key with a session has none.
+ * @param {Partial<Key>} key
+ */
+export const mayExpire = ({ key, key_base64 = "", session }) =>
+  !session && (key ?? atob(key_base64)).startsWith("redis/");
+
 /** @param {Key} version @param {Value} value */
 function hasValue(version, value) {
   if (version.deleted || value === undefined) return Boolean(version.deleted) && value === undefined;
@@ -41,19 +48,21 @@ async function explainConflict(seen, value) {
  * The member names only the first missing right: the one to read, for the write's condition.
  * @param {unknown} error @param {Keyed} key
  */
-export function reworded(error, key) {
+function reworded(error, key) {
   if (!(error instanceof Refused) || error.reason !== "FORBIDDEN") return error;
   return new Refused(403, `You may not write ${keyName(key)}. The page needs the rights to write and to read it.`);
 }
 
 /**
- * Writes a value, or deletes the key if there is none. The key is bound to `seen.session`.
+ * Writes a value, or deletes the key if there is none. The key keeps its expiry, and is bound to
+ * `seen.session`.
  * @param {Partial<Key>} seen The version that the user saw. A new key counts as deleted at the
  *   revision that the page showed.
  * @param {Value} [value]
  */
 export async function write(seen, value) {
-  const path = withQuery(`/v1/kv/${keyId(seen)}`, { session: (value !== undefined && seen.session) || "" });
+  const lifetime = { session: seen.session ?? "", keep_expiry: mayExpire(seen) && !seen.deleted ? "true" : "" };
+  const path = withQuery(`/v1/kv/${keyId(seen)}`, value === undefined ? {} : lifetime);
   /** @type {Record<string, string>} */
   const condition = seen.deleted ? { "If-None-Match": "*" } : { "If-Match": `"${seen.mod_revision}"` };
   try {
