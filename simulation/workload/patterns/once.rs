@@ -22,7 +22,7 @@ pub(super) async fn run(process: Process) {
     let mut is_done = false;
     let calls = async {
         while !process.calm.stopped() {
-            drop(call(&process, format!("{NAME}/{}", process.now_ms() / PERIOD_MS)).await);
+            drop(call(&process, format!("{NAME}/{:04}", process.now_ms() / PERIOD_MS)).await);
             process.pause(3_000).await;
         }
         while !is_done {
@@ -37,7 +37,9 @@ pub(super) async fn run(process: Process) {
 
 /// Attempts a run. Returns true if this caller or an earlier caller has completed the run.
 async fn call(process: &Process, run: String) -> Result<bool, Error> {
-    let once = process.client.once(&run).keep(KEEP);
+    let once = process.client.once(&run);
+    // The other runs stay for ever, and have no session for their marks.
+    let once = if run.ends_with(['0', '3', '6']) { once } else { once.keep(KEEP) };
     let guard = process.client.lock(&run).ttl(process.ttl()).wait(WAIT).acquire().await?;
     let OnceTurn::Ours(turn) = once.begin(&guard).await? else {
         hit(SKIPPED);

@@ -16,17 +16,19 @@
 //! So if the cluster's state is full, a run is refused before its work begins, and a run that has
 //! begun can always record its success.
 //!
-//! The mark is bound to a separate session, which nobody renews after the run. So old marks expire
-//! by the cluster's clock, and no caller has to compare timestamps.
+//! A mark that is to expire is bound to a separate session, which nobody renews after the run. So
+//! it expires by the cluster's clock, and no caller has to compare timestamps. A mark that is to
+//! stay is bound to the lock's session while the work runs, and to none after its success.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use super::memory;
 use crate::{
-    api::{Compare, KeyValue, LockMode, Op, OpResult, PutOptions, Txn, TxnResult, copy},
-    call::{Backoff, Error, Moment, Result, Token},
+    api::{Compare, GetOptions, KeyValue, LockMode, Op, OpResult, PutOptions, RangeResult, Txn, TxnResult, copy},
+    call::{Backoff, Error, Moment, Result, Revision, Token},
     recipes::{held::LockGuard, lock::Lock},
     session::{Client, Session, SessionOptions},
 };
@@ -35,11 +37,8 @@ const MARK_SUFFIX: &[u8] = b"~once";
 /// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
-/// The default time for which the cluster remembers a run. A week covers machines that start the
-/// job days late, because of a wrong clock, a time zone or downtime.
-const KEEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// The limit for a session's description.
-const OWNER_BYTES_MAX: usize = 256;
+/// The description of a mark's session. It is short because a frequent job has thousands of them.
+const MARK_OWNER: &str = "once";
 
 /// A run that is to succeed once. From [`Client::once`].
 ///
@@ -55,7 +54,7 @@ const OWNER_BYTES_MAX: usize = 256;
 pub struct Once {
     client: Client,
     name: Bytes,
-    keep: Duration,
+    keep: Option<Duration>,
     called: Moment,
     pub(super) lock: Box<Lock>,
     pub(super) skips_if_busy: bool,
@@ -79,7 +78,7 @@ impl Client {
             client: self.clone(),
             lock: Box::new(self.lock(&name)),
             name: copy(name),
-            keep: KEEP,
+            keep: None,
             called: Moment::now(),
             skips_if_busy: false,
         }
@@ -106,11 +105,16 @@ pub struct FinishedRun {
 }
 
 impl Once {
-    /// How long the cluster remembers the run; 7 days by default. The time is measured from the
-    /// run's start, by the cluster's clock. A caller that arrives after this time repeats the work,
-    /// so choose a time that exceeds any machine's possible delay.
+    /// How long the cluster remembers the run. The time is measured from the run's start, by the
+    /// cluster's clock. A caller that arrives after this time repeats the work, so choose a time
+    /// that exceeds any machine's possible delay.
+    ///
+    /// By default, the cluster remembers a job's first 1000 runs for ever, and later ones for 7
+    /// days. A job's runs are the keys that share the name through the first digit of its first
+    /// number of four or more digits, such as `nightly/2`. A run stays for ever if its name has no
+    /// such number, or if the caller may not read those keys.
     pub fn keep(mut self, keep: Duration) -> Self {
-        self.keep = keep;
+        self.keep = Some(keep);
         self
     }
 
@@ -147,26 +151,20 @@ impl Once {
             let message = "a run needs the exclusive lock of its own name";
             return Err(Error::InvalidArgument { message: message.to_owned() });
         }
+        let mut mark = self.read_mark(session).await?;
+        if let Some(run) = mark.as_ref().and_then(finished) {
+            return Ok(OnceTurn::Finished(run));
+        }
+        let keep = self.time_to_keep(session).await?;
         let mut mark_session = None;
-        let mut seen = None;
         loop {
-            let mark = found(commit(session, &Txn::new().then(Op::get(self.mark()))).await?);
-            if let Some(run) = mark.as_ref().and_then(finished) {
-                return Ok(OnceTurn::Finished(run));
-            }
-            if mark.is_none() && self.called.after(self.keep).left(Moment::now()).is_zero() {
+            if mark.is_none() && keep.is_some_and(|keep| self.called.after(keep).left(Moment::now()).is_zero()) {
                 let message = "this call is older than its `keep` time; call again with the name of today's run";
                 return Err(Error::Timeout { message: message.to_owned() });
             }
-            let revision = mark.map_or(0, |mark| mark.mod_revision);
-            if seen.replace(revision) == Some(revision) {
-                // The mark is unchanged, so the comparison of the lock's token must have failed.
-                return Err(not_held(claim.token));
+            if let (None, Some(keep)) = (&mark_session, keep) {
+                mark_session = Some(self.open_mark_session(session, keep).await?);
             }
-            let mark_session = match &mut mark_session {
-                Some(mark_session) => mark_session,
-                none => none.insert(self.open_mark_session(session).await?),
-            };
             let run = OnceRun {
                 once: self.clone(),
                 session: session.clone(),
@@ -174,19 +172,40 @@ impl Once {
                 owner: claim.session_owner.clone(),
                 mark_session: mark_session.clone(),
             };
-            let txn = run.set_mark(RUNNING).when(Compare::mod_revision(self.mark()).equals(revision));
-            if commit(session, &txn).await?.succeeded {
+            let revision = revision_of(mark.as_ref());
+            let txn = run.set_mark(RUNNING, Some(mark_session.as_ref().unwrap_or(session)));
+            if commit(session, &txn.when(Compare::mod_revision(self.mark()).equals(revision))).await?.succeeded {
                 return Ok(OnceTurn::Ours(run));
             }
+            mark = self.read_mark(session).await?;
+            if let Some(run) = mark.as_ref().and_then(finished) {
+                return Ok(OnceTurn::Finished(run));
+            }
+            if revision_of(mark.as_ref()) == revision {
+                // The mark is unchanged, so the comparison of the lock's token must have failed.
+                return Err(not_held(claim.token));
+            }
+        }
+    }
+
+    async fn read_mark(&self, lock: &Session) -> Result<Option<KeyValue>> {
+        Ok(read(lock, GetOptions::key(self.mark())).await?.kvs.pop())
+    }
+
+    /// Returns how long the cluster is to remember this run, or `None` for ever.
+    async fn time_to_keep(&self, lock: &Session) -> Result<Option<Duration>> {
+        let (None, Some(stem)) = (self.keep, memory::stem(&self.name)) else { return Ok(self.keep) };
+        match read(lock, GetOptions::prefix(stem).count_only()).await {
+            Ok(keys) => Ok((keys.count > memory::KEYS_MAX).then_some(memory::KEEP_LATER)),
+            Err(error) if error.kind() == "PERMISSION_DENIED" => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
     /// Opens the session that the mark is bound to. Tries again as long as the lock's session
     /// lives.
-    async fn open_mark_session(&self, lock: &Session) -> Result<Session> {
-        let mut owner = format!("remembers the run {}", String::from_utf8_lossy(&self.name));
-        owner.truncate(owner.floor_char_boundary(OWNER_BYTES_MAX));
-        let options = SessionOptions::new().ttl(self.keep).owner(owner);
+    async fn open_mark_session(&self, lock: &Session, keep: Duration) -> Result<Session> {
+        let options = SessionOptions::new().ttl(keep).owner(MARK_OWNER);
         let mut backoff = Backoff::new(&self.client.dispatcher().retry);
         loop {
             match self.client.open_session(options.clone()).await {
@@ -199,8 +218,8 @@ impl Once {
     }
 }
 
-/// A run in progress. From [`Once::begin`]. Dropping this value abandons the run in the background,
-/// and the next caller does the work.
+/// A run in progress. From [`Once::begin`]. Dropping this value abandons the run, and the next
+/// caller does the work.
 #[derive(Debug)]
 #[must_use = "the run is given up when this is dropped"]
 pub struct OnceRun {
@@ -209,7 +228,8 @@ pub struct OnceRun {
     session: Session,
     token: Token,
     owner: String,
-    mark_session: Session,
+    /// `None` if the mark is to stay for ever.
+    mark_session: Option<Session>,
 }
 
 impl OnceRun {
@@ -223,33 +243,45 @@ impl OnceRun {
     /// caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
         #[cfg(madsim)]
-        ringfence_probes::plant!(OnceMarkNotKept => return commit(&self.session, &self.set_mark(DONE)).await.map(drop));
+        ringfence_probes::plant!(OnceMarkNotKept => return self.record_success().await.map(drop));
         // From here on, keep the mark's session open even if this future is dropped, because the
         // mark may already record the success.
-        self.mark_session.leave();
-        let mut answer = commit(&self.session, &self.set_mark(DONE)).await;
-        if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {
+        self.mark_session.iter().for_each(Session::leave);
+        let mut answer = self.record_success().await;
+        if let (Err(Error::SessionLost { .. }), Some(closed)) = (&answer, &self.mark_session)
+            && self.session.is_valid()
+        {
             // Another client closed the mark's session, which deleted the mark.
-            self.mark_session = self.once.open_mark_session(&self.session).await?;
-            self.mark_session.leave();
-            answer = commit(&self.session, &self.set_mark(DONE)).await;
+            let reopened = self.once.open_mark_session(&self.session, closed.ttl()).await?;
+            reopened.leave();
+            self.mark_session = Some(reopened);
+            answer = self.record_success().await;
         }
         if answer?.succeeded { Ok(()) } else { Err(not_held(self.token)) }
     }
 
-    /// Gives up a failed run, so that the next caller does the work. Dropping the run does the same
-    /// in the background.
+    async fn record_success(&self) -> Result<TxnResult> {
+        commit(&self.session, &self.set_mark(DONE, self.mark_session.as_ref())).await
+    }
+
+    /// Gives up a failed run, and deletes its mark. The next caller does the work, as it does if
+    /// the run is dropped.
     ///
     /// # Errors
-    /// As [`Session::close`]. The next caller still does the work.
+    /// Those of any write. The next caller still does the work.
     pub async fn give_up(self) -> Result<()> {
-        self.mark_session.close().await
+        if let Some(mark_session) = self.mark_session {
+            return mark_session.close().await;
+        }
+        let is_ours = Compare::session(self.once.mark()).equals(self.session.id());
+        let txn = Txn::new().when_holds(&self.once.name, self.token).when(is_ours);
+        self.session.kv().txn(txn.then(Op::delete(self.once.mark()))).await.map(drop)
     }
 
     /// Builds the transaction that sets the mark to `state` if the lock is still held.
-    fn set_mark(&self, state: &str) -> Txn {
-        let value = format!("{state} {}", self.owner);
-        let put = Op::put_with(self.once.mark(), value, PutOptions::new().bind(&self.mark_session));
+    fn set_mark(&self, state: &str, bound_to: Option<&Session>) -> Txn {
+        let options = bound_to.into_iter().fold(PutOptions::new(), PutOptions::bind);
+        let put = Op::put_with(self.once.mark(), format!("{state} {}", self.owner), options);
         Txn::new().when_holds(&self.once.name, self.token).then(put)
     }
 }
@@ -265,11 +297,15 @@ fn finished(mark: &KeyValue) -> Option<FinishedRun> {
     Some(FinishedRun { by, finished_wall_ms: mark.modified_wall_ms })
 }
 
-/// The key that a transaction has read.
-fn found(answer: TxnResult) -> Option<KeyValue> {
-    match answer.results.into_iter().next() {
-        Some(OpResult::Range(range)) => range.kvs.into_iter().next(),
-        _ => None,
+fn revision_of(mark: Option<&KeyValue>) -> Revision {
+    mark.map_or(0, |mark| mark.mod_revision)
+}
+
+/// Retries a read until it is answered or the session ends.
+async fn read(session: &Session, keys: GetOptions) -> Result<RangeResult> {
+    match commit(session, &Txn::new().then(Op::get_with(keys))).await?.results.pop() {
+        Some(OpResult::Range(range)) => Ok(range),
+        _ => Ok(RangeResult::default()),
     }
 }
 

@@ -25,7 +25,7 @@ Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh
   ringfence once nightly/$(date +%F) --skip-if-busy -- ./job.sh      exit with 0 at once if another machine runs it
   ringfence once nightly/$(date +%F) --max-hold 2h -- ./job.sh       let the next machine take over if it hangs
-  ringfence once report/$(date +%G-W%V) --keep 30days -- ./weekly.sh
+  ringfence once tick/$(date +%FT%R) --keep 1h -- ./tick.sh          forget each run after an hour
   ringfence kv delete nightly/2026-03-01~once                        lets that run be repeated
 
 In a crontab write \\% for each %.";
@@ -39,9 +39,10 @@ pub struct OnceArgs {
     #[command(flatten)]
     pub hold: HoldArgs,
     /// How long the cluster remembers that the run succeeded. After that time, the next caller runs
-    /// the command again.
-    #[arg(long, value_name = "DURATION", default_value = "7days", value_parser = duration)]
-    pub keep: Duration,
+    /// the command again. By default, a job's first 1000 runs stay for ever, and later ones for 7
+    /// days.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub keep: Option<Duration>,
     /// Exit with 0 instead of waiting, if another caller runs the command now.
     #[arg(long, conflicts_with = "wait")]
     pub skip_if_busy: bool,

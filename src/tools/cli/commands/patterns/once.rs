@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
-use ringfence_client::{Error, FinishedRun, OnceRun, OnceTurn};
+use ringfence_client::{Error, FinishedRun, Once, OnceRun, OnceTurn};
 
 use crate::args::holding::HoldArgs;
 use crate::args::patterns::once::OnceArgs;
@@ -13,6 +13,7 @@ use crate::child::run::Ended;
 use crate::context::{Context, Done};
 use crate::holding::claim_request::{Noun, Request};
 use crate::holding::hold::{self, Held};
+use crate::options::Optional;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, escape, wall_time};
@@ -68,7 +69,7 @@ async fn begin(
     request: &Request<'_>,
     args: &OnceArgs,
 ) -> Result<Option<(Held, OnceRun)>, Failure> {
-    let once = context.client.once(&args.name).keep(args.keep);
+    let once = context.client.once(&args.name).with_option(args.keep, Once::keep);
     // Check first whether the run has finished, because that check needs no lock. If the check
     // fails due to an outage, continue and wait for the lock.
     let impatient = context.impatient().once(&args.name);
