@@ -18,7 +18,7 @@ use super::step_service::{SILENCE, StepService};
 use crate::common::{terminate, utf16};
 
 pub const NAME: &str = "shop/order";
-const ORDER: &str = r#"
+const ORDER: &str = r#"format = 1
 name = "shop/order"
 version = 1
 step = [

@@ -19,6 +19,9 @@ use super::template::{Json, Piece, Scope, Text, Variables};
 
 /// The default timeout for one attempt, if the step has no `within`.
 const WITHIN: Duration = Duration::from_secs(60);
+/// No format is the default, because the formats read the same answer differently.
+const FORMAT_MISSING: &str = "missing field `format`: begin a new file with `format = 2`; a file that has run without \
+                              the field needs `format = 1`";
 
 type Field<T = Value> = Option<Spanned<T>>;
 
@@ -115,12 +118,13 @@ impl File {
             "2" => Ok(Format::Two),
             _ => Err("this version of ringfence reads the formats 1 and 2".to_owned()),
         })?;
+        let format = format.ok_or_else(|| Mistake { at: 0..0, why: FORMAT_MISSING.to_owned() })?;
         let name = self.name.get_ref().trim();
         check_name(name).map_err(|why| mistake(&self.name, why))?;
         let mut definition = Definition {
             name: name.to_owned(),
             version: self.version,
-            format: format.unwrap_or(Format::One),
+            format,
             room: None,
             keep: None,
             keep_for: read("keep_for", &self.keep_for, fields::duration)?,

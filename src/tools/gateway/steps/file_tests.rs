@@ -28,6 +28,12 @@ fn targets_are_shown_without_their_query() {
 }
 
 #[test]
+fn a_file_must_name_its_format() {
+    let refusal = file("name = 'order'\nversion = 1\nstep = [{ name = 'pay', run = 'a:/' }]").unwrap_err().to_string();
+    assert!(refusal.contains("`format = 2`") && refusal.contains("`format = 1`"), "{refusal}");
+}
+
+#[test]
 fn braces_are_literal_in_format_1() {
     let definition = parse(1, "run = 'http://bank/{input.id}'").unwrap();
     assert_eq!(definition.calls().next().unwrap().target.path.0, [Piece::Literal("/{input.id}".to_owned())]);
