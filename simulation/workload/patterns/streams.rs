@@ -16,7 +16,7 @@ pub(super) const TRIMMED: &str = "retention deleted events";
 pub(super) const POISONED: &str = "event was appended that must be parked";
 
 pub(super) async fn run(process: Process) {
-    let streams = Streams::at(&process.client, NAME).ttl(process.ttl()).within(Duration::from_secs(60));
+    let streams = Streams::at(&process.client, NAME).ttl(process.ttl()).within(Duration::from_secs(60)).park_after(10);
     let exit = Stop::new();
     let consumers = ["a", "b"].map(|name| copy(&process, &streams, name, exit.clone()));
     let work = async {

@@ -44,6 +44,14 @@ pub enum Error {
         /// The handler's error.
         message: String,
     },
+    /// A consumer repeats an event that has failed, and the later events wait.
+    #[error("the event {key:?} fails, and blocks the later ones: {message}")]
+    Blocked {
+        /// The event's key.
+        key: String,
+        /// The last failure.
+        message: String,
+    },
 }
 
 impl Error {

@@ -1,11 +1,11 @@
 //! Streams against real members: appends, folds, reactions, retention.
 
 use std::{
-    future::pending,
+    future::{pending, ready},
     iter::{repeat, repeat_n},
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU32, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -13,7 +13,10 @@ use std::{
 use futures::future::join_all;
 use ringfence_client::{Keys, Rights, Role, Rule};
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    wait::{poll, until},
+};
 use ringfence_patterns::{Consumer, Error, Event, Expected, RecordedEvent, Streams};
 
 use crate::common::new_user;
@@ -149,9 +152,37 @@ async fn a_consumer_behind_compacted_history_reads_pages_and_then_watches() {
 }
 
 #[tokio::test]
+async fn a_failing_event_blocks_the_later_ones_until_it_succeeds() {
+    let cluster = TestCluster::start(1).await;
+    let (kv, stock) = (cluster.client().await.kv(), store(&cluster).await);
+    let second = "shop/stock~stream/of/tea/000000000002";
+    stock.append("tea", Expected::New, added([1])).await.unwrap();
+    kv.put(second, "malformed").await.unwrap();
+    stock.append("tea", Expected::Any, added([3])).await.unwrap();
+    let is_down = Arc::new(AtomicBool::new(true));
+    let database = is_down.clone();
+    let consumer = stock.react_to("tea", "packing", move |event, mut then| {
+        then.append("parcels", Event::new("Packed", event.json()));
+        ready(if database.load(SeqCst) { Err("the database is down".into()) } else { Ok(then) })
+    });
+    let is_blocked_by = async |cause: &str| {
+        poll("the trouble", async || format!("{:?}", consumer.trouble()), |trouble| trouble.contains(cause)).await
+    };
+    let lag = async || stock.lag().await.unwrap().remove("packing").unwrap_or_default();
+    assert_eq!(poll("many attempts", lag, |lag| lag.attempts > 10).await.events, 3);
+    is_blocked_by("the database is down").await;
+    is_down.store(false, SeqCst);
+    is_blocked_by(second).await;
+    kv.put(second, r#"{"kind":"Added","data":2}"#).await.unwrap();
+    assert_eq!(data_through(&stock, "parcels", 3).await, [1, 2, 3]);
+    assert_eq!(stock.parked("packing").await.unwrap(), []);
+    poll("the trouble to end", async || consumer.trouble(), Option::is_none).await;
+}
+
+#[tokio::test]
 async fn failing_events_are_parked_and_later_ones_continue() {
     let cluster = TestCluster::start(1).await;
-    let stock = store(&cluster).await.within(Duration::from_millis(50));
+    let stock = store(&cluster).await.within(Duration::from_millis(50)).park_after(10);
     stock.append("tea", Expected::New, added([1])).await.unwrap();
     cluster.client().await.kv().put("shop/stock~stream/of/tea/000000000002", [0xff, 0xfe]).await.unwrap();
     stock.append("tea", Expected::Any, added([3])).await.unwrap();
@@ -185,7 +216,7 @@ async fn failing_events_are_parked_and_later_ones_continue() {
         assert_eq!(stock.parked(cause).await.unwrap(), parked[1..]);
     };
     let kills_its_consumers = async {
-        let other = Streams::at(&cluster.client().await, "shop/other");
+        let other = Streams::at(&cluster.client().await, "shop/other").park_after(10);
         other.append("tea", Expected::New, added([1, 2, 3])).await.unwrap();
         for _ in 0..10 {
             let (sender, mut reached) = tokio::sync::mpsc::unbounded_channel();

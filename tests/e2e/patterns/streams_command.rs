@@ -67,7 +67,8 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
     let begin_at = async |revision| {
         let position = format!(r#"{{"revision":{revision},"index":0,"attempts":9}}"#);
         cli.text(&["kv", "put", "shop~stream/at/mail", &position]).await;
-        let follow = [&words("stream follow shop --consumer mail --ttl 5m -- sh -c")[..], &[JOB]].concat();
+        let follow =
+            [&words("stream follow shop --consumer mail --park-after 10 --ttl 5m -- sh -c")[..], &[JOB]].concat();
         cli.command(&follow).current_dir(place).spawn().unwrap()
     };
     let parked = async |count| {

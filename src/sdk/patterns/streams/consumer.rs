@@ -43,9 +43,8 @@ impl Streams {
     /// processes that use the same `consumer` name, one process handles events and the others stand
     /// by.
     ///
-    /// The handler may run more than once for an event, but its reactions are stored once. An event
-    /// that fails ten times is [parked](Streams::parked), but an [outage](super::Outage) doesn't
-    /// count as a failure.
+    /// The handler may run more than once for an event, but its reactions are stored once. The
+    /// consumer repeats a failed event until it succeeds, unless [`Streams::park_after`] is set.
     pub fn react<F, A>(&self, consumer: impl Into<String>, handler: F) -> Consumer
     where
         F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,
@@ -91,7 +90,8 @@ impl Consumer {
         status.trouble.clone().filter(|_| !status.is_registered).map_or(Ok(()), Err)
     }
 
-    /// Why the consumer can't advance now, such as an outage, a full state or a missing permission.
+    /// Why the consumer can't advance now, such as an event that fails, an outage, a full state or
+    /// a missing permission.
     pub fn trouble(&self) -> Option<Error> {
         self.status.borrow().trouble.clone()
     }
@@ -154,7 +154,17 @@ impl Runner {
         // An operator may have given the name to another stream while this process stood by.
         self.fix_scope().await?;
         let report = &|trouble| self.report(trouble);
-        let reactor = Reactor { streams, name, handler: &**handler, report, guard: &guard, saved, saved_in: 0 };
+        let reactor = Reactor {
+            streams,
+            name,
+            stream: self.stream.as_deref(),
+            handler: &**handler,
+            report,
+            guard: &guard,
+            saved,
+            saved_in: 0,
+            blocked: None,
+        };
         tokio::select! {
             biased;
             _ = session.lost() => Err(ClientError::SessionLost { session: session.id() }.into()),

@@ -22,16 +22,19 @@ pub struct Lag {
     pub oldest_wall_ms: Option<u64>,
     /// The position of the last stored event that the consumer has passed.
     pub after: Option<Position>,
+    /// How many attempts the consumer has recorded for its next event. More than one means that the
+    /// event fails, and blocks the later ones. Attempts during an outage don't count.
+    pub attempts: u32,
 }
 
 impl Streams {
     /// Returns the lag of each consumer. Reads the keys of all events.
     pub async fn lag(&self) -> Result<BTreeMap<String, Lag>> {
         let (keys, mut all) = (self.keys(), Vec::new());
-        for (name, position) in self.consumers().await? {
+        for (name, Checkpoint { position, attempts }) in self.checkpoints().await? {
             let scope = self.client.kv().get(keys.scope(&name)).await?.filter(|kv| !kv.value.is_empty());
             let stream = scope.map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
-            all.push((name, position, Lag { stream, ..Lag::default() }));
+            all.push((name, position, Lag { stream, attempts, ..Lag::default() }));
         }
         // The scan goes by key, and so do the indexes within a revision.
         let mut indexes = BTreeMap::new();

@@ -19,7 +19,7 @@ const STREAMS_MAX: usize = 64;
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An error with which a handler reports that a service it depends on is down. The consumer then
-/// retries the event until the outage ends, and doesn't park the event.
+/// retries the event until the outage ends, and counts no failed attempt.
 ///
 /// Failed connections and the cluster's transient errors count as outages even without this
 /// wrapper.

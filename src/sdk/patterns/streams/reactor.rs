@@ -18,10 +18,10 @@ use crate::{
     task::{backoff, catch_panic},
 };
 
-const ATTEMPTS_MAX: u32 = 10;
-/// The longest pause between attempts to handle an event. The pauses are short, about 6 s in total,
-/// because a failing event delays all later events.
+/// The longest pause between attempts. It is short because a failing event delays all later events.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// After this many attempts, about 6 s, the pauses grow to those of an outage.
+const QUICK_ATTEMPTS: u32 = 10;
 /// For events without reactions, the position is saved only after this many events or this much
 /// time.
 const UNSAVED_MAX: usize = 100;
@@ -44,6 +44,8 @@ enum Failure {
 pub(super) struct Reactor<'a> {
     pub(super) streams: &'a Streams,
     pub(super) name: &'a str,
+    /// The consumer's only stream, or `None` if it handles all.
+    pub(super) stream: Option<&'a str>,
     pub(super) handler: &'a Handler,
     /// Reports the error that keeps the consumer from advancing, or `None` once the consumer
     /// advances again.
@@ -53,6 +55,8 @@ pub(super) struct Reactor<'a> {
     /// The revision at which `saved` was written. Each write of the checkpoint is conditional on
     /// this revision, so a delayed duplicate of a write has no effect.
     pub(super) saved_in: Revision,
+    /// The last failure of the event that the consumer repeats.
+    pub(super) blocked: Option<Error>,
 }
 
 impl Reactor<'_> {
@@ -79,6 +83,9 @@ impl Reactor<'_> {
             let mut since = Instant::now();
             for (count, delivery) in (1..).zip(&deliveries) {
                 self.handle(delivery, count <= suspects).await?;
+                if self.blocked.take().is_some() {
+                    (self.report)(None);
+                }
                 let is_due = count % UNSAVED_MAX == 0 || count == deliveries.len();
                 if self.saved.position < delivery.next && (is_due || since.elapsed() > UNSAVED_TIME_MAX) {
                     self.save(Checkpoint::at(delivery.next), Txn::new()).await?;
@@ -91,21 +98,37 @@ impl Reactor<'_> {
 
     /// Calls the handler until its reactions are stored or the event is parked.
     async fn handle(&mut self, delivery: &Delivery, is_suspect: bool) -> Result<()> {
-        let event = match self.streams.decode(&delivery.kv) {
-            Ok(event) => event,
-            Err(error) => return self.park(delivery, &error.to_string()).await,
-        };
         let mut attempts = if self.saved.position == delivery.at { self.saved.attempts } else { 0 };
         let mut why = "the process ended or lost its lock while the handler ran".to_owned();
+        let mut event = self.streams.decode(&delivery.kv);
+        if let Err(error) = &event {
+            match self.streams.keys().parse(&delivery.kv.key) {
+                Ok((stream, _)) if self.stream.is_some_and(|own| own != stream) => return Ok(()),
+                Ok(_) if self.streams.park_after.is_none() => {}
+                // A malformed key belongs to no stream, so no stream's order depends on it.
+                _ => return self.park(delivery, &error.to_string()).await,
+            }
+        }
         let mut outdated = Vec::new();
-        while attempts < ATTEMPTS_MAX {
+        while self.streams.park_after.is_none_or(|limit| attempts < limit) {
             if attempts > 0 {
-                sleep(backoff(attempts, PAUSE_MAX, self.guard.session().id())).await;
+                let pause_max = if attempts < QUICK_ATTEMPTS { PAUSE_MAX } else { OUTAGE_PAUSE_MAX };
+                sleep(backoff(attempts, pause_max, self.guard.session().id())).await;
             }
             if is_suspect || attempts > 0 {
-                self.save(Checkpoint { position: delivery.at, attempts: attempts + 1 }, Txn::new()).await?;
+                let begun = Checkpoint { position: delivery.at, attempts: attempts.saturating_add(1) };
+                self.save(begun, Txn::new()).await?;
             }
-            why = match self.call_through_outages(&event, attempts).await? {
+            if event.is_err() {
+                // An operator may have corrected the record, or deleted it.
+                let Some(stored) = self.streams.client.kv().get(&delivery.kv.key).await? else { return Ok(()) };
+                event = self.streams.decode(&stored);
+            }
+            let reactions = match &event {
+                Ok(event) => self.call_through_outages(event, attempts).await?,
+                Err(error) => Err(error.to_string()),
+            };
+            why = match reactions {
                 Ok(appends) if appends.is_empty() => return Ok(()),
                 Ok(appends) => match self.store(delivery.next, &appends, Txn::new()).await {
                     Err(error @ (Error::Conflict { .. } | Error::Unreadable { .. } | Error::Invalid { .. })) => {
@@ -122,8 +145,11 @@ impl Reactor<'_> {
                 },
                 Err(why) => why,
             };
-            attempts += 1;
-            tracing::warn!(consumer = self.name, stream = event.stream(), attempts, why, "a handler failed");
+            attempts = attempts.saturating_add(1);
+            let key = String::from_utf8_lossy(&delivery.kv.key).into_owned();
+            tracing::warn!(consumer = self.name, key, attempts, why, "a handler failed");
+            self.blocked = Some(Error::Blocked { key, message: why.clone() });
+            (self.report)(self.blocked.clone());
         }
         self.park(delivery, &why).await
     }
@@ -148,7 +174,7 @@ impl Reactor<'_> {
             sleep(backoff(outages, OUTAGE_PAUSE_MAX, self.guard.session().id())).await;
         };
         if outages > 0 {
-            (self.report)(None);
+            (self.report)(self.blocked.clone());
         }
         Ok(result)
     }
@@ -261,7 +287,7 @@ impl Reactor<'_> {
         loop {
             let error = match self.try_save(checkpoint, txn.clone()).await {
                 Err(error @ ClientError::Refused { .. }) => error,
-                result => return Ok(result.inspect(|_| (self.report)(None))?),
+                result => return Ok(result.inspect(|_| (self.report)(self.blocked.clone()))?),
             };
             (self.report)(Some(error.into()));
             if self.saved.attempts > 0 {

@@ -32,6 +32,7 @@ pub struct Streams {
     pub(super) client: Client,
     pub(super) ttl: Duration,
     pub(super) within: Duration,
+    pub(super) park_after: Option<u32>,
     shared: Arc<Shared>,
 }
 
@@ -58,7 +59,13 @@ impl Streams {
             hints: Mutex::default(),
             queues: (0..QUEUES).map(|_| tokio::sync::Mutex::default()).collect(),
         });
-        Self { client: client.clone(), ttl: Duration::from_secs(10), within: Duration::from_secs(30), shared }
+        Self {
+            client: client.clone(),
+            ttl: Duration::from_secs(10),
+            within: Duration::from_secs(30),
+            park_after: None,
+            shared,
+        }
     }
 
     /// Sets how long a dead consumer keeps its lock. The default is 10 s.
@@ -71,6 +78,14 @@ impl Streams {
     #[must_use]
     pub fn within(self, within: Duration) -> Self {
         Self { within, ..self }
+    }
+
+    /// Makes consumers [park](Streams::parked) an event after this many failed attempts, at least
+    /// one, and go on with the later events. By default, a consumer repeats an event until it
+    /// succeeds.
+    #[must_use]
+    pub fn park_after(self, attempts: u32) -> Self {
+        Self { park_after: Some(attempts.max(1)), ..self }
     }
 
     /// Appends 1 to 100 events, all or none, and returns the stream's new version. If the future is
@@ -170,11 +185,15 @@ impl Streams {
 
     /// Lists the consumers with their positions, including consumers that aren't running.
     pub async fn consumers(&self) -> Result<BTreeMap<String, Position>> {
+        Ok(self.checkpoints().await?.into_iter().map(|(name, checkpoint)| (name, checkpoint.position)).collect())
+    }
+
+    pub(super) async fn checkpoints(&self) -> Result<BTreeMap<String, Checkpoint>> {
         check_name(&self.keys().name)?;
         let (prefix, mut consumers) = (self.keys().checkpoint(""), BTreeMap::new());
         let add = |kv: &KeyValue| {
             let name = String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned();
-            consumers.insert(name, decode::<Checkpoint>(kv)?.position);
+            consumers.insert(name, decode(kv)?);
             Ok(())
         };
         self.scan(&prefix, |options| options, add).await?;

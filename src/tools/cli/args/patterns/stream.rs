@@ -42,8 +42,8 @@ and continue with --after.
 
 With --consumer the cluster stores the position, and one of the processes with that name runs the
 command for each event. The command gets the event as JSON in RINGFENCE_EVENT, and may get it twice.
-Exit code 75 means an outage: the consumer waits and tries again. After ten other failures it parks
-the event and continues.
+The consumer repeats a failed event until the command succeeds, and the later events wait. With
+--park-after it sets the event aside instead, but exit code 75 (an outage) never counts as a failure.
 
 Examples:
   ringfence --json stream follow shop/stock --after 812-0
@@ -73,6 +73,8 @@ Examples:
     Trim(TrimArgs),
     /// Show how many events each consumer has yet to handle.
     #[command(after_help = "\
+ATTEMPTS above 1 means that the consumer's next event fails, and blocks the later ones.
+
 Examples:
   ringfence stream lag shop/stock
   ringfence --json stream lag shop/stock mail | jq .lag")]
@@ -191,6 +193,9 @@ pub struct FollowArgs {
     /// reset` sets its position.
     #[arg(long, value_name = "NAME", requires = "command")]
     pub consumer: Option<String>,
+    /// Park an event after this many failed attempts, and go on with the later events.
+    #[arg(long, value_name = "ATTEMPTS", requires = "consumer", value_parser = number::<u32>(1..=u32::MAX.into()))]
+    pub park_after: Option<u32>,
     /// Time limit for the command.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = positive_duration)]
     pub within: Duration,

@@ -12,6 +12,7 @@ use crate::args::RunArgs;
 use crate::args::patterns::stream::FollowArgs;
 use crate::child::run::{Ended, run_in_background};
 use crate::context::Context;
+use crate::options::Optional;
 use crate::output::Object;
 use crate::output::failure::Failure;
 use crate::signals::Signals;
@@ -39,8 +40,9 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
         signals: broadcast::Sender::new(16),
         running: Arc::default(),
     });
-    let (streams, shared) =
-        (Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within), handler.clone());
+    let streams = Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within);
+    let streams = streams.with_option(args.park_after, Streams::park_after);
+    let shared = handler.clone();
     let handle = move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then));
     let consumer = match &args.stream {
         Some(stream) => streams.react_to(stream, name, handle),

@@ -73,15 +73,16 @@ pub async fn lag(context: &Context, name: String, only: Option<String>) -> Resul
     let object = |(consumer, lag, parked): &Row| {
         let object = Object::new().field("consumer", consumer.as_str()).field("stream", lag.stream.as_deref());
         let object = object.field("lag", lag.events).field("oldest_wall_ms", lag.oldest_wall_ms);
-        object.field("after", lag.after.map(position_text)).field("parked", *parked)
+        object.field("after", lag.after.map(position_text)).field("parked", *parked).field("attempts", lag.attempts)
     };
     let row = |(consumer, lag, parked): &Row| {
         let (events, parked) = (Some(lag.events.to_string()), Some(parked.to_string()));
         let (oldest, after) = (lag.oldest_wall_ms.map(wall_time), lag.after.map(position_text));
-        let cells = [Some(consumer.clone()), lag.stream.clone(), events, oldest, after, parked];
+        let cells =
+            [Some(consumer.clone()), lag.stream.clone(), events, oldest, after, parked, Some(lag.attempts.to_string())];
         cells.map(|cell| escape(cell.as_deref().unwrap_or("-").as_bytes())).into()
     };
-    let table = Table { header: &["CONSUMER", "STREAM", "LAG", "OLDEST", "AFTER", "PARKED"], row };
+    let table = Table { header: &["CONSUMER", "STREAM", "LAG", "OLDEST", "AFTER", "PARKED", "ATTEMPTS"], row };
     context.output.rows(&all, object, &table, "the store has no consumer")
 }
 
