@@ -25,7 +25,7 @@ use crate::{
     IdleTimer, PortKind,
     last_heard::LastHeard,
     limits::{FIRST_BYTE_TIMEOUT, SHORT_SILENCE_MAX, SILENCE_MAX, UNSENT_BYTES_MAX},
-    line::Line,
+    line::{End, Line},
     seats::Seat,
     turns::Turns,
 };
@@ -216,6 +216,9 @@ impl Connection {
         }
         let before = buffer.filled().len();
         let read = on_wire!(self, stream => Pin::new(stream).poll_read(context, buffer));
+        if matches!(read, Poll::Ready(Ok(()))) && buffer.filled().len() == before && buffer.remaining() > 0 {
+            self.line.note_end(End::Closed);
+        }
         if let Some(turns) = &self.turns {
             turns.has_read(buffer.filled().len() - before);
         }
@@ -235,12 +238,25 @@ impl Connection {
     /// Passes on the result of a read or write. One that has to wait fails if the connection is
     /// idle or evicted.
     fn unless_given_up<T>(&mut self, context: &mut Context<'_>, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if result.is_ready() {
+        let result = if result.is_ready() {
             self.idle.iter_mut().for_each(IdleTimer::restart);
+            result
         } else if self.idle.as_mut().is_some_and(|idle| idle.poll_expired(context).is_ready()) {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection was idle for too long")));
+            Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection was idle for too long")))
         } else if self.counted.poll_evicted(context).is_ready() {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the port is full")));
+            Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the port is full")))
+        } else {
+            result
+        };
+        self.note_failure(result)
+    }
+
+    /// Passes on a result, and tells the line if it is an error.
+    fn note_failure<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if let Poll::Ready(Err(error)) = &result {
+            // A client that is killed closes its socket, but doesn't end TLS.
+            let is_closed = error.kind() == io::ErrorKind::UnexpectedEof;
+            self.line.note_end(if is_closed { End::Closed } else { End::Broken });
         }
         result
     }
@@ -310,7 +326,8 @@ impl AsyncWrite for Connection {
             self.holds_lock = !self.holds_lock;
             self.watch_over(if self.holds_lock { SHORT_SILENCE_MAX } else { SILENCE_MAX });
         }
-        on_wire!(self, stream => Pin::new(stream).poll_flush(context))
+        let flushed = on_wire!(self, stream => Pin::new(stream).poll_flush(context));
+        self.note_failure(flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

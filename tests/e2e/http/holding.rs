@@ -1,6 +1,9 @@
 //! Lock sets, hold limits and hand-overs over HTTP.
 
+use std::time::Duration;
+
 use ringfence_harness::wait::within;
+use rustix::net::sockopt::set_socket_linger;
 
 use super::api::{line, one_member, open, send};
 use crate::native::lock_sets::{TTL, queue_has};
@@ -49,6 +52,21 @@ async fn a_hold_ends_at_max_hold_and_its_lock_is_free_after_the_ttl() {
     line(&mut hung, str::is_empty).await.expect("a response");
     queue_has(&cluster, "short", 0, 0).await;
     queue_has(&cluster, "long", 1, 0).await;
+}
+
+#[tokio::test]
+async fn a_close_releases_a_hold_and_a_reset_leaves_it_to_its_lease() {
+    let (cluster, address) = one_member().await;
+    for (name, ttl, resets) in [("reset", "1h", true), ("short", "2s", true), ("closed", "1h", false)] {
+        let mut holder = open(&address, &format!("POST /v1/locks/{name}/hold?ttl={ttl}")).await;
+        line(&mut holder, str::is_empty).await.expect("a response");
+        line(&mut holder, |_| true).await.expect("the chunk's length");
+        line(&mut holder, str::is_empty).await.expect("the chunk's end");
+        set_socket_linger(holder.get_ref(), resets.then_some(Duration::ZERO)).unwrap();
+    }
+    queue_has(&cluster, "closed", 0, 0).await;
+    queue_has(&cluster, "short", 0, 0).await;
+    queue_has(&cluster, "reset", 1, 0).await;
 }
 
 #[tokio::test]

@@ -32,6 +32,7 @@ use crate::{
         CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL,
         PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, SILENCE_MAX, STREAM_WINDOW_BYTES,
     },
+    line::{BreakOnDrop, End},
     turns::{Calls, Turns},
 };
 
@@ -152,6 +153,7 @@ where
     C: Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
     F: Future<Output = Answer> + Send + 'static,
 {
+    let line = connection.line.clone();
     let mut calls = Calls::default();
     connection.read_in(calls.turns());
     // `hyper` pings a client only after its preface.
@@ -161,6 +163,8 @@ where
     let service = service_fn(move |request| served.clone().answer(request));
     let mut http = pin!(settings(calls.turns()).serve_connection(TokioIo::new(Readable::new(connection)), service));
     let mut closed = pin!(closing.wait().fuse());
+    // This is dropped before the responses, which may ask how the connection has ended.
+    let _unless_closed = BreakOnDrop(line.clone());
     poll_fn(|context| {
         if closed.as_mut().poll(context).is_ready() {
             http.as_mut().graceful_shutdown();
@@ -170,7 +174,8 @@ where
             // Poll the calls before the connection, so that their responses are sent in one write.
             calls.poll_woken(context);
             if let Poll::Ready(ended) = http.as_mut().poll(context) {
-                return Poll::Ready(ended);
+                // The client may cancel its requests and say goodbye before it closes the socket.
+                return Poll::Ready(ended.inspect(|()| line.note_end(End::Closed)));
             }
             if calls.has_become_idle(context) {
                 http.as_mut().graceful_shutdown();
@@ -195,6 +200,7 @@ pub async fn run_http1(mut connection: Connection, requests: Router, closing: St
         .writev(true)
         .serve_connection(TokioIo::new(connection), service);
     let mut http = pin!(http);
+    let _unless_closed = BreakOnDrop(line.clone());
     tokio::select! {
         biased;
         ended = &mut http => return Ok(ended?),

@@ -179,6 +179,12 @@ impl Hold {
         self.limit = Box::pin(sleep(limit));
     }
 
+    /// Keeps the claims until their lease ends, even if the hold is dropped. Call it when the
+    /// client may still count on them.
+    pub fn leave_to_expire(&mut self) {
+        self.session.is_left_to_expire = true;
+    }
+
     /// Makes the hold report [`HoldEvent::Outranked`] once, when the first waiter has had a higher
     /// priority than this leader for the duration `after`.
     pub fn yield_after(&mut self, after: Duration) {

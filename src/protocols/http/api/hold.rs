@@ -6,6 +6,9 @@
 //! client that stops reading eventually blocks these renewals, and loses its claim. When the claim
 //! is lost, the server aborts the response, which any HTTP client notices.
 //!
+//! Only the client's close or cancellation releases the claim. After a reset or a timeout, the
+//! client may still be working, so the claim lasts until its lease ends.
+//!
 //! For a set of locks, the line has one token for each lock. The line `yield` asks an election's
 //! leader to step down by closing the request.
 
@@ -112,6 +115,20 @@ fn claims(ask: &Ask, first: Claim) -> Vec<Claim> {
     [first.clone()].into_iter().chain(ask.params.texts(&[&AND, &AND_SHARED]).map(other)).collect()
 }
 
+/// A hold that its client has been told of.
+struct Granted {
+    hold: Hold,
+    connection: Option<Line>,
+}
+
+impl Drop for Granted {
+    fn drop(&mut self) {
+        if self.connection.as_ref().is_some_and(Line::is_broken) {
+            self.hold.leave_to_expire();
+        }
+    }
+}
+
 /// Takes the locks, waiting if necessary, and holds them while the response is open.
 pub async fn hold(mut ask: Ask) -> Answer {
     let max_hold = ask.params.time(&MAX_HOLD);
@@ -133,16 +150,18 @@ pub async fn hold(mut ask: Ask) -> Answer {
         let tokens: Vec<String> = hold.claims.iter().map(|claim| claim.token.to_string()).collect();
         Ok(tokens.join(" ") + "\n")
     };
-    let lines = stream::iter([line(&hold)]).chain(stream::unfold(Some(hold), move |hold| async move {
-        let Some(mut hold) = hold else {
+    let first_line = line(&hold);
+    let granted = Granted { hold, connection: ask.line.clone() };
+    let lines = stream::iter([first_line]).chain(stream::unfold(Some(granted), move |granted| async move {
+        let Some(mut granted) = granted else {
             // Yield, so that the last line is flushed to the client before the error aborts the
             // response.
             tokio::task::yield_now().await;
             return Some((Err(io::Error::other("lost")), None));
         };
-        Some(match hold.keep_alive().await {
-            Ok(HoldEvent::Renewed) => (line(&hold), Some(hold)),
-            Ok(HoldEvent::Outranked) => (Ok("yield\n".to_owned()), Some(hold)),
+        Some(match granted.hold.keep_alive().await {
+            Ok(HoldEvent::Renewed) => (line(&granted.hold), Some(granted)),
+            Ok(HoldEvent::Outranked) => (Ok("yield\n".to_owned()), Some(granted)),
             Err(why) => (Ok(format!("lost: {why}\n")), None),
         })
     }));
