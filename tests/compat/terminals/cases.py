@@ -89,9 +89,12 @@ lock    no-terminal     plain           int-group
 lock    no-terminal     scattered       kill-group stop
 lock    pid-1           scattered       stop kill
 lock    pid-1           reading         answer-alone
+elect   redirected      noting          cut-off
 elect   script          plain           ctrl-c
 elect   redirected      children        ctrl-z-fg stop kill
+once    redirected      noting          cut-off cut-off-healed
 once    script          plain           ctrl-c
 once    redirected      children        ctrl-z-fg stop kill
+shards  redirected      noting          cut-off
 shards  redirected      children        stop kill
 """

@@ -335,13 +335,33 @@ def sleep_machine(trial: Trial) -> None:
 
 @loses_lease
 def cut_off(trial: Trial) -> None:
-    """A running holder grants the grace period, and the guard covers only its death."""
+    """The job ignores TERM, so it works until its lease ends."""
     trial.proxy.cut()
     trial.until("the job gets TERM", lambda: "TERM" in trial.lines("signals"))
-    # The guard would have killed the job after 1 s.
-    trial.until("the job uses its grace", lambda: trial.count_steps_beside_rival() > 100)
-    trial.holder().send(signal.SIGSTOP)
+    expect_loss(trial)
+
+
+def expect_loss(trial: Trial) -> None:
     trial.until_workers_end()
+    trial.until_rival_holds()
+    if trial.tool in ("elect", "shards"):
+        trial.holder().send(signal.SIGTERM)
+    trial.until_all_end(is_orderly=False)
+    if trial.tool in ("lock", "once"):
+        same("the exit code", trial.exit_code(), 75)
+
+
+@event("--ttl 20s --grace 1h")
+def cut_off_healed(trial: Trial) -> None:
+    """Renewals after TERM prolong the grace, but the job's success no longer counts."""
+    trial.proxy.cut()
+    trial.until("the job gets TERM", lambda: "TERM" in trial.lines("signals"))
+    trial.proxy.heal()
+    # The steps take longer than the rest of the lease.
+    steps = len(trial.lines("steps"))
+    trial.until("the job uses its grace", lambda: len(trial.lines("steps")) > steps + 300)
+    trial.finish()
+    same("the exit code", trial.exit_code(), 75)
 
 
 @event("--ttl 1s")

@@ -22,6 +22,8 @@ pub(crate) enum RenewerCommand {
     /// Renews the session now. The renewer sends on the channel when the renewal is acknowledged,
     /// or drops the channel if the session ends.
     Renew(SessionId, oneshot::Sender<()>),
+    /// Applies the lease's new, shorter period to its next renewal.
+    Hasten(SessionId),
     Stop(SessionId),
 }
 

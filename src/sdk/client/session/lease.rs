@@ -10,7 +10,10 @@
 //! application may already have reacted to the loss.
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -33,12 +36,6 @@ pub(crate) fn drift_allowance(ttl: Duration) -> Duration {
     (ttl / 100).max(DRIFT_ALLOWANCE_MIN)
 }
 
-/// The interval between renewals of a session with this TTL. It is short enough that two renewals
-/// can fail before the lease runs out.
-pub(crate) fn renewal_period(ttl: Duration) -> Duration {
-    ttl / 3
-}
-
 /// Returns when a lease ends, given that its last acknowledged renewal was sent at `sent`.
 fn lease_end(sent: Moment, ttl: Duration) -> Moment {
     #[cfg(madsim)]
@@ -51,6 +48,8 @@ fn lease_end(sent: Moment, ttl: Duration) -> Moment {
 pub(crate) struct Lease {
     pub(crate) id: SessionId,
     pub(crate) ttl: Duration,
+    /// Whether the holder stops its work when a quarter of the TTL remains.
+    has_reserve: AtomicBool,
     state: Mutex<State>,
     ended: Notify,
     /// The tokens of the session's claims, sorted, and when the renewal that listed them was sent.
@@ -93,12 +92,31 @@ impl Lease {
         Self {
             id,
             ttl,
+            has_reserve: AtomicBool::new(false),
             state: Mutex::new(state),
             ended: Notify::new(),
             claims: Mutex::default(),
             claims_listed: Notify::new(),
             pulses: Mutex::default(),
         }
+    }
+
+    pub(crate) fn keep_reserve(&self) {
+        self.has_reserve.store(true, Ordering::Relaxed);
+    }
+
+    /// The interval between renewals. It is short enough that the holder outlasts an outage of 60 %
+    /// of the TTL.
+    pub(crate) fn renewal_period(&self) -> Duration {
+        self.ttl / if self.has_reserve.load(Ordering::Relaxed) { 12 } else { 3 }
+    }
+
+    /// The longest wait for a renewal's answer, and twice the longest pause. A lease with a reserve
+    /// gets more attempts as it nears that reserve, so that one follows soon after an outage's end.
+    pub(crate) fn patience(&self) -> Option<Duration> {
+        let until_reserve =
+            self.has_reserve.load(Ordering::Relaxed).then(|| self.remaining().saturating_sub(self.ttl / 4))?;
+        Some((until_reserve / 2).max(self.ttl / 20))
     }
 
     /// Replaces the pulses, and returns the earlier ones.
@@ -339,7 +357,16 @@ mod tests {
         assert_eq!(drift_allowance(TTL), Duration::from_millis(100));
         let shortest = Duration::from_millis(500);
         assert_eq!(drift_allowance(shortest), Duration::from_millis(5));
-        assert_eq!(renewal_period(Duration::from_secs(9)), Duration::from_secs(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_with_a_reserve_is_renewed_more_often_and_more_urgently() {
+        let lease = lease();
+        assert_eq!((lease.renewal_period(), lease.patience()), (TTL / 3, None));
+        lease.keep_reserve();
+        assert_eq!(lease.renewal_period(), TTL / 12);
+        advance(Duration::from_secs(7)).await;
+        assert_eq!(lease.patience(), Some(TTL / 20));
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,6 +15,7 @@ mod loss;
 mod numbers;
 mod opening;
 mod renewer;
+mod reserve;
 mod schedule;
 #[cfg(not(madsim))]
 mod thread;

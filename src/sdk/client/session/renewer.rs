@@ -1,8 +1,8 @@
 //! Keeps all of a client's sessions alive, over one stream.
 //!
-//! A session's next renewal is due a third of its TTL after the previous renewal was sent. Renewals
-//! that are due at about the same time share one message. Each message has a deadline for its
-//! answer, because a stream can stall without breaking. If the stream breaks or an answer is
+//! A session's next renewal is due one period of its lease after the previous one was sent.
+//! Renewals that are due at about the same time share one message. Each message has a deadline for
+//! its answer, because a stream can stall without breaking. If the stream breaks or an answer is
 //! overdue, the renewer switches to the next member at once. It resends all unacknowledged renewals
 //! there, and records their new send time. An overdue stream stays open, and its answers still
 //! count, so that a cluster that is merely slow costs no session.
@@ -29,7 +29,7 @@ use tonic::{Response, Status};
 use super::{
     cleanup::Cleanup,
     commands::{Commands, RenewerCommand},
-    lease::{Lease, drift_allowance, renewal_period},
+    lease::{Lease, drift_allowance},
     loss::Loss,
     schedule::Schedule,
 };
@@ -167,7 +167,8 @@ impl Renewer {
         let next = self.dispatcher.pick(Toward::Leader, &self.tried);
         if next.is_none() {
             self.tried.clear();
-            sleep(self.backoff.pause()).await;
+            let patience = self.leases.values().filter_map(|entry| Some(entry.lease.patience()? / 2));
+            sleep(patience.fold(self.backoff.pause(), Duration::min)).await;
         }
         next
     }
@@ -189,16 +190,19 @@ impl Renewer {
     fn handle(&mut self, command: RenewerCommand) {
         match command {
             RenewerCommand::Begin(lease) => {
-                // A slow opening has used up part of the lease.
-                let used = lease.ttl.saturating_sub(lease.remaining() + drift_allowance(lease.ttl));
-                let due = Instant::now() + renewal_period(lease.ttl).saturating_sub(used);
-                self.schedule.set(lease.id, due);
+                self.schedule.set(lease.id, next_renewal(&lease));
                 self.leases.insert(lease.id, RenewedLease { lease, waiting: Vec::new() });
             }
             RenewerCommand::Renew(id, waiter) => {
                 if let Some(entry) = self.leases.get_mut(&id) {
                     self.schedule.set(id, Instant::now());
                     entry.waiting.push((self.messages, waiter));
+                }
+            }
+            RenewerCommand::Hasten(id) => {
+                let due = self.leases.get(&id).map(|entry| next_renewal(&entry.lease));
+                if let Some(due) = due.filter(|due| !self.schedule.is_due(id, *due)) {
+                    self.schedule.set(id, due);
                 }
             }
             RenewerCommand::Stop(id) => {
@@ -317,7 +321,7 @@ impl Renewer {
         let due: Vec<SessionId> = self
             .leases
             .iter()
-            .filter(|(id, entry)| self.schedule.is_due(**id, now + renewal_period(entry.lease.ttl) / 4))
+            .filter(|(id, entry)| self.schedule.is_due(**id, now + entry.lease.renewal_period() / 4))
             .map(|(id, _)| *id)
             .collect();
         for ids in due.chunks(crate::wire::tunable("client-renewal-ids", SESSIONS_PER_MESSAGE_MAX)) {
@@ -326,16 +330,15 @@ impl Renewer {
                 return false;
             };
             self.messages += 1;
-            let mut ttl_min = Duration::MAX;
+            let mut answer_time = answer_time_max;
             for id in ids {
-                let Some(entry) = self.leases.get(id) else { continue };
-                let ttl = entry.lease.ttl;
+                let Some(RenewedLease { lease, .. }) = self.leases.get(id) else { continue };
                 // An idle holder's session is due at the end of its lease, to be closed then.
-                let is_idle = entry.lease.limit_reached() == Some(Loss::Idle);
-                self.schedule.set(*id, now + if is_idle { entry.lease.remaining() } else { renewal_period(ttl) });
-                ttl_min = ttl_min.min(ttl);
+                let is_idle = lease.limit_reached() == Some(Loss::Idle);
+                self.schedule.set(*id, now + if is_idle { lease.remaining() } else { lease.renewal_period() });
+                answer_time = lease.patience().into_iter().fold(answer_time.min(lease.ttl / 3), Duration::min);
             }
-            let answer_by = now + (ttl_min / 3).clamp(ANSWER_TIME_MIN, answer_time_max);
+            let answer_by = now + answer_time.max(ANSWER_TIME_MIN);
             permit.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
             self.pending.insert(self.messages, Pending { sent, answer_by, ids: ids.to_vec() });
         }
@@ -404,6 +407,12 @@ impl Renewer {
         });
         lost.for_each(|(id, _)| self.schedule.remove(id));
     }
+}
+
+/// Returns one period after the last acknowledged renewal was sent, or now if that has passed.
+fn next_renewal(lease: &Lease) -> Instant {
+    let used = lease.ttl.saturating_sub(lease.remaining() + drift_allowance(lease.ttl));
+    Instant::now() + lease.renewal_period().saturating_sub(used)
 }
 
 /// Whether the holder has been blocked for too long. Its session must then expire, and not be

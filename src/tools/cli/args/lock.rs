@@ -119,10 +119,11 @@ program's name, not its arguments.
 With --and and --and-shared, `ringfence` takes up to 32 locks together. Such sets can't deadlock each other. RINGFENCE_TOKENS
 lists their tokens in the order of the names, separated by spaces.
 
-At --max-hold the command gets TERM, and KILL after --grace or before the lease runs out, whichever comes first.
+If no renewal comes, the command gets TERM when --grace remains of its lease, or a quarter of the TTL if that is less.
+It also gets TERM at --max-hold. KILL comes after --grace or before the lease runs out, whichever comes first.
 
 Exit codes: the command's own; 128+N if signal N ended it; 74 if the lock was not granted within --wait; 75 if the
-lock was lost, and the command was stopped (TERM, then KILL after --grace); see `ringfence help exit-codes`.
+lock was lost, and the command was stopped; see `ringfence help exit-codes`.
 
 Examples:
   ringfence lock run nightly --wait 30s -- ./job.sh

@@ -112,18 +112,18 @@ impl Group {
         killpg(self.id, None) == Err(Errno::ESRCH) && self.outside().is_empty()
     }
 
-    /// Sends TERM to all remaining processes, and KILL after the grace period or at the deadline.
-    /// Returns whether the command had exited and left processes running.
+    /// Sends TERM to all remaining processes, and KILL after the grace period or at the lease's
+    /// end. Returns whether the command had exited and left processes running.
     ///
     /// A command that exited by itself may have started a daemon on purpose, so daemons are left
     /// running in that case.
-    pub async fn end(&mut self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) -> bool {
+    pub async fn end(&mut self, child: &mut Child, grace: Duration) -> bool {
         let status = child.try_wait().ok().flatten();
         if !self.was_asked_to_end && status.is_some_and(|status| status.code().is_some()) {
             self.descendants.spare_daemons();
         }
         let has_processes = !self.is_empty();
-        if has_processes && !self.terminate(child, grace, deadline).await {
+        if has_processes && !self.terminate(child, grace).await {
             self.send_to_all(&[Signal::SIGKILL]);
             let _ = tokio::time::timeout(KILL_WAIT, self.emptied(child, &[Signal::SIGKILL])).await;
         }
@@ -132,11 +132,13 @@ impl Group {
     }
 
     /// Sends TERM, and returns whether all processes have ended in time.
-    async fn terminate(&mut self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) -> bool {
+    async fn terminate(&mut self, child: &mut Child, grace: Duration) -> bool {
         // The next owner may have begun long ago, so a suspended command must not wake.
-        if (self.is_suspended && self.watch.is_lease_over()) || !self.watch.grant_grace(grace) {
+        if (self.is_suspended && self.watch.is_lease_over()) || self.watch.is_overdue() {
             return false;
         }
+        self.watch.begin_grace(grace);
+        let deadline = self.watch.overdue();
         self.send_to_all(&[Signal::SIGTERM, Signal::SIGCONT]);
         tokio::select! {
             biased;

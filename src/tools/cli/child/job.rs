@@ -101,7 +101,7 @@ impl Job {
         match terminal.stop()? {
             Stop::NeedsTerminal => (!terminal.request() && group.was_asked_to_end()).then_some(Event::Stuck),
             Stop::InForeground => {
-                if !group.watch.was_overdue() {
+                if !group.watch.is_overdue() {
                     // The id 0 means this program's whole group, which hasn't seen the key.
                     self.suspend(group, Pid::from_raw(0), Signal::SIGTSTP);
                 }

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 
 use futures::FutureExt;
+use futures::future::OptionFuture;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use ringfence_client::Session;
@@ -15,6 +16,7 @@ use tokio::sync::broadcast;
 use super::group::Group;
 use super::guard::{self, Watch};
 use super::job::{Event, Job};
+use super::lease::Lease;
 use super::terminal::Terminal;
 use super::{become_command, descendants, orphans};
 use crate::args::RunArgs;
@@ -28,44 +30,43 @@ pub enum Ended<L> {
     Exited(u8),
     /// This program stopped the command because the claim was lost.
     Lost(L),
+    /// This program stopped the command because no renewal came, and the lease was about to end.
+    Expiring,
 }
 
-/// Runs a command in its own process group until the command exits or `lost` resolves. Then stops
-/// the command's remaining processes with TERM, and with KILL after the grace period. Forwards
-/// signals to the group. The guard stops the command if this program can't, at the latest when the
-/// lease of `session` ends.
+/// Runs a command in its own process group until the command exits, `lost` resolves, or the lease
+/// of `session` nears its end. Then stops the command's remaining processes with TERM, and with
+/// KILL after the grace period or at the lease's end. Forwards signals to the group. The guard
+/// stops the command if this program can't.
 ///
-/// `deadline` cuts the grace period short. Also returns whether the command exited while some of
-/// its processes were still running.
+/// Also returns whether the command exited while some of its processes were still running.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
     session: Option<&Session>,
     signals: &mut Signals,
     lost: impl Future<Output = L>,
-    deadline: impl Future<Output = ()>,
 ) -> Result<(Ended<L>, bool), Failure> {
-    orphans::adopt();
+    let lease = session.map(|session| Lease::new(session, args.grace));
     let mut lost = pin!(lost);
-    // Don't start the command if the claim is already lost. This program may have been suspended
-    // since the grant.
-    if let Some(loss) = (&mut lost).now_or_never() {
+    if let Some(loss) = lost_before_start(lease.as_ref(), &mut lost).await {
         return Ok((Ended::Lost(loss), false));
     }
     let mut job = Job::prepare().map_err(|error| Failure::io("signals", &error))?;
-    let (mut child, mut group) = spawn(args, environment, session, Place::Foreground)?;
+    let (mut child, mut group) = spawn(args, environment, lease.as_ref(), Place::Foreground)?;
     job.add(&group);
     let mut last_signal = None;
-    let loss = loop {
+    let stopped = loop {
         tokio::select! {
             biased;
             status = child.wait() => {
                 last_signal = status.ok().and_then(|status| Signal::try_from(status.signal()?).ok());
                 // The guard may have killed the command while this program was suspended.
-                let is_lost = last_signal == Some(Signal::SIGKILL) && group.watch.is_lease_over();
-                break if is_lost { Some(lost.await) } else { None };
+                let is_killed = last_signal == Some(Signal::SIGKILL) && group.watch.is_overdue();
+                break is_killed.then(|| lost.now_or_never().map_or(Ended::Expiring, Ended::Lost));
             }
-            loss = &mut lost => break Some(loss),
+            loss = &mut lost => break Some(Ended::Lost(loss)),
+            () = expiring(lease.as_ref()) => break Some(Ended::Expiring),
             signal = signals.next() => job.forward(&mut group, signal),
             event = job.step(&mut group) => match event {
                 Some(Event::Interrupted) => signals.share_interrupt(),
@@ -76,17 +77,14 @@ pub async fn run<L>(
     };
     let mut terminal = job.into_terminal();
     let is_interrupted = terminal.as_mut().is_some_and(|it| it.end_witness(last_signal == Some(Signal::SIGINT)));
-    let left_processes = group.end(&mut child, args.grace, deadline).await;
+    let left_processes = group.end(&mut child, args.grace).await;
     terminal.into_iter().for_each(Terminal::close);
     // This may end a calling script, whose shell then takes the terminal. So it comes last.
     if is_interrupted {
         signals.share_interrupt();
     }
     signals.note_command_end();
-    let ended = match loss {
-        Some(loss) => Ended::Lost(loss),
-        None => Ended::Exited(code(child.try_wait())?),
-    };
+    let ended = stopped.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)?;
     Ok((ended, left_processes))
 }
 
@@ -99,24 +97,39 @@ pub async fn run_in_background<L>(
     mut signals: broadcast::Receiver<Signal>,
     lost: impl Future<Output = L>,
 ) -> Result<Ended<L>, Failure> {
-    orphans::adopt();
+    let lease = session.map(|session| Lease::new(session, args.grace));
     let mut lost = pin!(lost);
-    if let Some(loss) = (&mut lost).now_or_never() {
+    if let Some(loss) = lost_before_start(lease.as_ref(), &mut lost).await {
         return Ok(Ended::Lost(loss));
     }
-    let (mut child, mut group) = spawn(args, environment, session, Place::Background)?;
-    let loss = loop {
+    let (mut child, mut group) = spawn(args, environment, lease.as_ref(), Place::Background)?;
+    let stopped = loop {
         tokio::select! {
             biased;
-            loss = &mut lost => break Some(loss),
+            loss = &mut lost => break Some(Ended::Lost(loss)),
+            () = expiring(lease.as_ref()) => break Some(Ended::Expiring),
             _ = child.wait() => break None,
             Ok(signal) = signals.recv() => group.forward(signal),
         }
     };
-    group.end(&mut child, args.grace, pending()).await;
-    match loss {
-        Some(loss) => Ok(Ended::Lost(loss)),
-        None => code(child.try_wait()).map(Ended::Exited),
+    group.end(&mut child, args.grace).await;
+    stopped.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)
+}
+
+/// Waits until the command may start, unless the claim is lost first. This program may have been
+/// suspended or cut off since the grant.
+async fn lost_before_start<L>(lease: Option<&Lease>, lost: impl Future<Output = L>) -> Option<L> {
+    tokio::select! {
+        biased;
+        loss = lost => Some(loss),
+        _ = OptionFuture::from(lease.map(Lease::ready)) => None,
+    }
+}
+
+async fn expiring(lease: Option<&Lease>) {
+    match lease {
+        Some(lease) => lease.expiring().await,
+        None => pending().await,
     }
 }
 
@@ -130,7 +143,7 @@ enum Place {
 fn spawn(
     args: &RunArgs,
     environment: &[(&str, String)],
-    session: Option<&Session>,
+    lease: Option<&Lease>,
     place: Place,
 ) -> Result<(Child, Group), Failure> {
     let failed = |error: std::io::Error| {
@@ -142,7 +155,8 @@ fn spawn(
     // lives, which then can't trace the command's children.
     let is_one_of_many = place == Place::Background;
     let mut command = Command::from(become_command::prepare(&args.command, is_one_of_many).map_err(failed)?);
-    let watch = Watch::begin(session).map_err(failed)?;
+    orphans::adopt();
+    let watch = Watch::begin(lease.cloned()).map_err(failed)?;
     let child = command
         .envs(environment.iter().map(|(name, value)| (name, value)))
         .env(descendants::MARK, watch.mark())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use super::claim_request::{Noun, Request};
 use super::waiting;
@@ -20,9 +20,6 @@ use crate::output::failure::Failure;
 use crate::output::{Output, escape};
 use crate::signals::Signals;
 
-/// Once `--max-hold` has passed, the command gets KILL at least this long before the lease expires.
-const KILL_MARGIN: Duration = Duration::from_millis(100);
-
 /// A claim that was granted, with a session of its own.
 pub struct Held {
     noun: Noun,
@@ -30,7 +27,6 @@ pub struct Held {
     words: String,
     session: Session,
     guard: LockGuard,
-    granted: Instant,
     max_hold: Option<Duration>,
     yield_after: Option<Duration>,
     /// If the command exited by itself but left other processes running, its exit code.
@@ -44,13 +40,6 @@ pub enum End {
     Outranked(Box<Claim>),
 }
 
-impl End {
-    /// Whether the session is still alive, and so must be closed after the work has stopped.
-    pub fn leaves_session(&self) -> bool {
-        matches!(self, Self::Lost(Loss::Revoked | Loss::HeldTooLong) | Self::Outranked(_))
-    }
-}
-
 /// Makes a claim and waits for the grant. A signal ends the wait and withdraws the claim. The wait
 /// continues through an outage: see [`waiting`].
 pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request<'_>) -> Result<Held, Failure> {
@@ -61,7 +50,6 @@ pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request
         words: request.words(),
         session,
         guard,
-        granted: Instant::now(),
         max_hold,
         yield_after,
         outlived_exit: OnceLock::new(),
@@ -74,27 +62,30 @@ impl Held {
         &self.guard
     }
 
-    /// Runs a command until it exits or must stop. `variable` is the environment variable in which
-    /// the command receives the claim's name.
+    /// Runs a command, and returns its exit code or why it was stopped. `variable` is the
+    /// environment variable in which the command receives the claim's name.
     pub async fn run(
         &self,
         context: &Context,
         args: &RunArgs,
         variable: &'static str,
         signals: &mut Signals,
-    ) -> Result<Ended<End>, Failure> {
+    ) -> Result<Result<u8, End>, Failure> {
         let claims = self.guard.claims().iter();
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
         let mut environment = environment::variables(variable, self.session.id(), &claims);
         environment.extend(cluster_variables(context));
         let lost = self.ended(context.output);
-        let (ended, left_processes) =
-            run::run(args, &environment, Some(&self.session), signals, lost, self.lease_ending()).await?;
+        let (ended, left_processes) = run::run(args, &environment, Some(&self.session), signals, lost).await?;
         if let (Ended::Exited(code), true) = (&ended, left_processes) {
             let _ = self.outlived_exit.set(*code);
         }
-        Ok(ended)
+        Ok(match ended {
+            Ended::Exited(code) => Ok(code),
+            Ended::Lost(end) => Err(end),
+            Ended::Expiring => Err(End::Lost(Loss::Lapsed)),
+        })
     }
 
     /// Waits until the claim is lost, or should be handed over. Cancel safe.
@@ -122,13 +113,6 @@ impl Held {
             Err(error) => output.warn(&format!("--yield-after has no effect during this term: {error}")),
         }
         pending().await
-    }
-
-    /// Resolves once `--max-hold` has passed and the remaining lease is about to run out.
-    async fn lease_ending(&self) {
-        let Some(limit) = self.max_hold else { return pending().await };
-        sleep(limit.saturating_sub(self.granted.elapsed())).await;
-        sleep(self.session.remaining().saturating_sub(KILL_MARGIN)).await;
     }
 
     /// Returns the failure that explains why the work had to stop.
@@ -183,7 +167,7 @@ impl Held {
         let Self { noun, words, session, guard, .. } = self;
         // Wait at most one TTL. After that, the claim has expired anyway.
         let ttl = session.ttl();
-        let given = tokio::time::timeout(ttl, release(guard, &session)).await;
+        let given = timeout(ttl, release(guard, &session)).await;
         match given.unwrap_or_else(|_| Err(Error::Timeout { message: "release".to_owned() })) {
             Ok(()) => Ok(()),
             Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {
@@ -196,6 +180,15 @@ impl Held {
                 output.progress(&format!("ringfence: {words} stays until its TTL has passed: {error}"));
                 Ok(())
             }
+        }
+    }
+
+    /// Frees what is left of the claim, after its work was stopped.
+    pub async fn clean_up(self, end: &End, output: Output) {
+        match end {
+            End::Lost(Loss::Revoked | Loss::HeldTooLong) | End::Outranked(_) => drop(self.give_up(output).await),
+            // The cluster may still be out of reach, and frees the claim itself at the lease's end.
+            End::Lost(_) => drop(timeout(self.session.remaining(), self.session.close_unrenewed()).await),
         }
     }
 
@@ -258,12 +251,10 @@ pub async fn run_command(
     signals: &mut Signals,
 ) -> Result<Outcome, Failure> {
     match held.run(context, args, variable, signals).await {
-        Ok(Ended::Exited(code)) => Ok(Outcome::Exited(code, held.give_up(context.output).await)),
-        Ok(Ended::Lost(end)) => {
+        Ok(Ok(code)) => Ok(Outcome::Exited(code, held.give_up(context.output).await)),
+        Ok(Err(end)) => {
             let failure = held.failure(&end);
-            if end.leaves_session() {
-                let _ = held.give_up(context.output).await;
-            }
+            held.clean_up(&end, context.output).await;
             Ok(Outcome::Stopped(failure))
         }
         Err(failure) => {

@@ -14,7 +14,7 @@ Run the same command on each machine. Each share has one owner; shares move when
 The command gets RINGFENCE_SHARE (0 to N - 1), RINGFENCE_SHARES (N), and the variables of
 `ringfence help lock run` for the share's lock. Its standard input is empty. If it ends, it is
 started again after a pause of 1 to 30 s. When its share moves or is lost, it gets TERM, and KILL
-after --grace. Pass RINGFENCE_TOKEN to everything that it writes to.
+after --grace or before its lease ends. Pass RINGFENCE_TOKEN to everything that it writes to.
 
 If the commands of all its shares fail three times in a row, a machine leaves its shares to the
 others for 30 s to 10 min. `shards show` lists it meanwhile.

@@ -6,9 +6,7 @@
 //! | The guard sees | It does |
 //! |---|---|
 //! | The pipe closes | Kills all processes of all commands, and exits |
-//! | A deadline passes | Suspends that command's processes |
-//! | A later deadline follows | Resumes them: the holder has renewed, or grants `--grace` |
-//! | None follows within [`PATIENCE`] | Kills them |
+//! | A command's deadline passes | Kills that command's processes |
 //!
 //! `watch` is the holder's side, `link` starts the guard, and `process` runs in it.
 
@@ -24,9 +22,6 @@ use rustix::time::{ClockId, clock_gettime};
 pub use self::link::{aim_kill_switch, dismiss};
 pub use self::process::{VERB, run};
 pub use self::watch::Watch;
-
-/// A holder that is silent for this long counts as suspended, rather than slow.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Reads a clock that all processes share, and that runs while the machine is suspended.
 fn now() -> Duration {

@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getppid};
 
 use super::message::Message;
-use super::{PATIENCE, now};
+use super::now;
 use crate::child::descendants::{Descendants, Snapshot};
 use crate::output::failure::Failure;
 
@@ -26,18 +26,10 @@ const EXIT_TIME_MAX: Duration = Duration::from_millis(100);
 /// The most searches for further processes. One that the guard may not signal could fork for ever.
 const SEARCHES_MAX: usize = 100;
 
-/// The last signal that the guard has sent to a command.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Running,
-    Suspended,
-    Killed,
-}
-
 struct Command {
     processes: Descendants,
     deadline: Option<Duration>,
-    state: State,
+    is_killed: bool,
 }
 
 struct Guard {
@@ -59,19 +51,11 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Result<(), Failure>
         let now = now();
         if !guard.receive(&mut input, &mut line) {
             guard.await_holders_exit();
-            guard.change(|_| State::Killed);
+            guard.kill(|_| true);
             return Ok(());
         }
-        guard.change(|command| state_at(now, command.deadline));
+        guard.kill(|command| command.deadline.is_some_and(|deadline| deadline <= now));
         let _ = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], guard.timeout());
-    }
-}
-
-fn state_at(now: Duration, deadline: Option<Duration>) -> State {
-    match deadline.and_then(|deadline| now.checked_sub(deadline)) {
-        None => State::Running,
-        Some(overdue) if overdue < PATIENCE => State::Suspended,
-        Some(_) => State::Killed,
     }
 }
 
@@ -90,21 +74,14 @@ impl Guard {
     fn apply(&mut self, line: &str) {
         match Message::parse(line) {
             Some(Message::Watch { mark, group, deadline }) => {
-                let new = || Command { processes: Descendants::new(mark), deadline, state: State::Running };
+                let new = || Command { processes: Descendants::new(mark), deadline, is_killed: false };
                 let command = self.commands.entry(mark.to_owned()).or_insert_with(new);
                 command.deadline = deadline;
-                if command.processes.group != group {
-                    command.processes.group = group;
-                    // The guard may have missed the command before it knew the group.
-                    command.state = State::Running;
-                }
+                // The guard may have missed the command before it knew the group.
+                command.is_killed &= command.processes.group == group;
+                command.processes.group = group;
             }
-            Some(Message::Forget { mark }) => {
-                // The holder may have spared daemons.
-                if let Some(mut command) = self.commands.remove(mark).filter(|it| it.state == State::Suspended) {
-                    send_to_all(self.holder, &mut [&mut command], Signal::SIGCONT);
-                }
-            }
+            Some(Message::Forget { mark }) => drop(self.commands.remove(mark)),
             None => {}
         }
     }
@@ -120,33 +97,19 @@ impl Guard {
 
     fn timeout(&self) -> PollTimeout {
         let now = now();
-        let sleeps = self.commands.values().filter_map(|command| match command.state {
-            State::Running => Some(command.deadline?.saturating_sub(now)),
-            State::Suspended => Some(SLEEP_MAX),
-            State::Killed => None,
-        });
-        let sleep = sleeps.min().map(|sleep| sleep.clamp(Duration::from_millis(1), SLEEP_MAX));
+        let deadlines = self.commands.values().filter(|command| !command.is_killed).filter_map(|it| it.deadline);
+        let sleep =
+            deadlines.min().map(|deadline| deadline.saturating_sub(now).clamp(Duration::from_millis(1), SLEEP_MAX));
         sleep.and_then(|sleep| sleep.try_into().ok()).unwrap_or(PollTimeout::NONE)
     }
 
-    /// Brings each living command into the state that `wanted` returns for it.
-    fn change(&mut self, wanted: impl Fn(&Command) -> State) {
-        // A kill begins with STOP too. Once a parent has died, its children are harder to find.
-        let steps = [
-            (Signal::SIGSTOP, State::Running, State::Suspended),
-            (Signal::SIGKILL, State::Suspended, State::Killed),
-            (Signal::SIGCONT, State::Suspended, State::Running),
-        ];
-        for (signal, from, to) in steps {
-            let is_due = |command: &Command| match to {
-                State::Suspended => wanted(command) != State::Running,
-                State::Killed | State::Running => wanted(command) == to,
-            };
-            let due = self.commands.values_mut().filter(|command| command.state == from && is_due(command));
-            let mut due: Vec<_> = due.collect();
+    fn kill(&mut self, is_due: impl Fn(&Command) -> bool) {
+        let mut due: Vec<_> = self.commands.values_mut().filter(|it| !it.is_killed && is_due(it)).collect();
+        // Suspend all first. Once a parent has died, its children are harder to find.
+        for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
             send_to_all(self.holder, &mut due, signal);
-            due.into_iter().for_each(|command| command.state = to);
         }
+        due.into_iter().for_each(|command| command.is_killed = true);
     }
 }
 
@@ -167,7 +130,7 @@ fn send_to_all(holder: Pid, commands: &mut [&mut Command], signal: Signal) {
         for &process in &new {
             let _ = kill(process, signal);
         }
-        if new.is_empty() || signal == Signal::SIGCONT {
+        if new.is_empty() {
             return;
         }
     }

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use nix::unistd::Pid;
 use parking_lot::Mutex;
-use ringfence_client::Session;
 
 use super::message::Message;
-use super::{PATIENCE, link, now};
+use super::{link, now};
 use crate::child::descendants;
+use crate::child::lease::{Lease, SLEEP_MAX};
 
 /// The bounds of the pause between two reports. The guard learns of a renewal with the next report,
 /// so the pause shrinks with the lease.
@@ -34,26 +34,23 @@ pub struct Watch(Arc<Mutex<Watched>>);
 struct Watched {
     mark: String,
     group: Option<Pid>,
-    session: Option<Session>,
-    grace_end: Duration,
-    /// The deadline that the guard knows, if the command has a lease.
+    lease: Option<Lease>,
+    /// When the grace period ends, once it has begun.
+    grace_end: Option<Duration>,
+    /// The deadline that the guard knows, if the command has a lease. Once it has passed, it stays,
+    /// because the guard may have acted on it.
     deadline: Option<Duration>,
     /// The guard that got the latest message. `None` if a message is due.
     informed: Option<Pid>,
-    reported: Duration,
-    /// The last time at which a report came after the guard's deadline.
-    overdue: Option<Duration>,
-    missed_lease_end: bool,
     has_ended: bool,
 }
 
 impl Watch {
-    /// Announces a command that is about to start, under this session's lease if it has one.
-    pub fn begin(session: Option<&Session>) -> io::Result<Self> {
-        let reported = now();
-        let deadline = session.map(|session| reported.saturating_add(session.remaining()));
-        let mark = descendants::new_mark(reported);
-        let mut watched = Watched { mark, session: session.cloned(), deadline, reported, ..Watched::default() };
+    /// Announces a command that is about to start.
+    pub fn begin(lease: Option<Lease>) -> io::Result<Self> {
+        let now = now();
+        let deadline = lease.as_ref().map(|lease| now.saturating_add(lease.until_kill()));
+        let mut watched = Watched { mark: descendants::new_mark(now), lease, deadline, ..Watched::default() };
         watched.send()?;
         let watch = Self(Arc::new(Mutex::new(watched)));
         WATCHED.lock().push(Arc::downgrade(&watch.0));
@@ -76,33 +73,39 @@ impl Watch {
         watched.report(None);
     }
 
-    /// Lets the command outlast its lease by up to `grace`, as long as this program runs. Returns
-    /// false if the lease ended while this program or its machine was suspended.
-    pub fn grant_grace(&self, grace: Duration) -> bool {
+    /// Notes that the command gets TERM now. If its session was closed, no lease bounds the grace.
+    pub fn begin_grace(&self, grace: Duration) {
         let mut watched = self.0.lock();
-        watched.grace_end = now().saturating_add(grace);
+        watched.grace_end = Some(now().saturating_add(grace));
         watched.report(None);
-        !watched.missed_lease_end
     }
 
-    /// Whether the command has a lease, and that has ended.
+    /// Whether the command has a lease, and may not go on under it.
     pub fn is_lease_over(&self) -> bool {
-        self.0.lock().session.as_ref().is_some_and(|session| !session.is_valid())
+        self.is_overdue() || self.0.lock().lease.as_ref().is_some_and(Lease::is_over)
     }
 
-    /// Whether the guard may just have suspended the command, because a report was late.
-    pub fn was_overdue(&self) -> bool {
-        let watched = self.0.lock();
-        let now = now();
-        watched.deadline.is_some_and(|deadline| deadline <= now)
-            || watched.overdue.is_some_and(|overdue| now.saturating_sub(overdue) < PATIENCE)
+    /// Whether the deadline has passed, at which the guard kills the command.
+    pub fn is_overdue(&self) -> bool {
+        self.0.lock().time_left().is_zero()
+    }
+
+    /// Waits until the deadline has passed.
+    pub fn overdue(&self) -> impl Future<Output = ()> + use<> {
+        let watch = Self(self.0.clone());
+        async move {
+            while !watch.is_overdue() {
+                let left = watch.0.lock().time_left();
+                tokio::time::sleep(left.min(SLEEP_MAX)).await;
+            }
+        }
     }
 
     /// Tells the guard to leave the command's remaining processes alone.
     pub fn end(&self) {
         let mut watched = self.0.lock();
         watched.has_ended = true;
-        watched.session = None;
+        watched.lease = None;
         let _ = watched.send();
     }
 }
@@ -120,31 +123,40 @@ fn report_always() {
 }
 
 impl Watched {
+    fn time_left(&self) -> Duration {
+        self.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_sub(now()))
+    }
+
     /// Sends a message unless `guard` is up to date. Returns the pause until the next report.
-    ///
-    /// This also makes the session notice a lapse. Its own timer stands still while the machine is
-    /// suspended.
     fn report(&mut self, guard: Option<Pid>) -> Duration {
-        let now = now();
-        let lease = self.session.as_ref().map(Session::remaining);
-        if let (Some(lease), Some(deadline)) = (lease, &mut self.deadline) {
-            self.missed_lease_end |= lease.is_zero() && now.saturating_sub(self.reported) > PATIENCE;
-            if *deadline <= now {
-                self.overdue = Some(now);
-            }
-            let left = lease.max(self.grace_end.saturating_sub(now).min(PATIENCE));
-            let new = now.saturating_add(left);
-            if !left.is_zero() && !self.missed_lease_end && new.saturating_sub(*deadline) > JITTER {
-                *deadline = new;
-                self.informed = None;
-            }
+        let known = self.deadline;
+        if let Some(later) = self.later_deadline() {
+            self.deadline = Some(later);
+            self.informed = None;
         }
-        self.reported = now;
         if !self.has_ended && (guard.is_none() || self.informed != guard) {
             // If no new guard can start now, the next report tries again.
             let _ = self.send();
         }
-        lease.filter(|lease| !lease.is_zero()).map_or(PAUSE_MAX, |lease| (lease / 10).clamp(PAUSE_MIN, PAUSE_MAX))
+        if known.is_some_and(|known| known <= now()) {
+            // The message may have come too late.
+            self.deadline = known;
+        }
+        Some(self.time_left())
+            .filter(|left| !left.is_zero())
+            .map_or(PAUSE_MAX, |left| (left / 10).clamp(PAUSE_MIN, PAUSE_MAX))
+    }
+
+    /// Returns the new deadline if it has moved.
+    ///
+    /// This also makes the session notice a lapse. Its own timer stands still while the machine is
+    /// suspended.
+    fn later_deadline(&self) -> Option<Duration> {
+        let (lease, known) = self.lease.as_ref().zip(self.deadline)?;
+        let now = now();
+        let lease_end = now.saturating_add(lease.until_kill());
+        let deadline = self.grace_end.filter(|_| lease.was_closed()).unwrap_or(lease_end);
+        (now < known && deadline.saturating_sub(known) > JITTER).then_some(deadline)
     }
 
     fn send(&mut self) -> io::Result<()> {

@@ -9,7 +9,6 @@ use ringfence_client::{Error, FinishedRun, Once, OnceRun, OnceTurn};
 use crate::args::holding::HoldArgs;
 use crate::args::patterns::once::OnceArgs;
 use crate::child::environment;
-use crate::child::run::Ended;
 use crate::context::{Context, Done};
 use crate::holding::claim_request::{Noun, Request};
 use crate::holding::hold::{self, Held};
@@ -35,15 +34,15 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     // command may exit before this program has handled the signal that it received.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
-        Ok(Ended::Exited(exit::DONE)) if signals.interrupted() => Err(cut_short(&args)),
-        Ok(Ended::Exited(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
-        Ok(Ended::Exited(code)) => Ok(code),
-        Ok(Ended::Lost(end)) => {
+        Ok(Ok(exit::DONE)) if signals.interrupted() => Err(cut_short(&args)),
+        Ok(Ok(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
+        Ok(Ok(code)) => Ok(code),
+        Ok(Err(end)) => {
             let failure =
                 held.failure(&end).next("the next caller runs it again; fence the command's writes with its token");
-            if end.leaves_session() {
-                let _ = tokio::join!(run.give_up(), held.give_up(context.output));
-            }
+            // The mark keeps no caller from the job, so it isn't worth a wait beyond the lease.
+            let unmarked = tokio::time::timeout(held.guard().session().remaining(), run.give_up());
+            let _ = tokio::join!(unmarked, held.clean_up(&end, context.output));
             return Err(failure);
         }
         Err(failure) => Err(failure),

@@ -55,9 +55,12 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
         std::future::pending::<Infallible>().await
     };
     let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone())];
-    let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise, std::future::pending()).await;
+    let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise).await;
     registration.close().await;
-    ended.map(|(Ended::Exited(code), _)| code)
+    Ok(match ended?.0 {
+        Ended::Exited(code) => code,
+        Ended::Expiring => crate::output::exit::LOST,
+    })
 }
 
 async fn follow_readiness(output: Output, check: &ReadinessCheck, registration: &Registration) {

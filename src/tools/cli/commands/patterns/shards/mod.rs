@@ -191,6 +191,11 @@ impl Commands {
             let succeeded = matches!(ended, Ok(Ended::Exited(0)));
             let why = match ended {
                 Ok(Ended::Lost(())) => return,
+                Ok(Ended::Expiring) => {
+                    let why = "no renewal was acknowledged in time, so its command was stopped";
+                    self.output.warn(&format!("share {number}: {why}; it starts again after a renewal"));
+                    continue;
+                }
                 Ok(Ended::Exited(code)) => format!("the command ended with exit code {code}"),
                 Err(failure) => failure.message,
             };

@@ -90,7 +90,7 @@ impl Handler {
             Ok(Ended::Exited(0)) => Ok(()),
             Ok(Ended::Exited(OUTAGE)) => Err(Outage::new(format!("the command ended with exit code {OUTAGE}")).into()),
             Ok(Ended::Exited(code)) => Err(format!("the command ended with exit code {code}").into()),
-            Ok(Ended::Lost(())) => Err("the command was stopped".into()),
+            Ok(Ended::Lost(()) | Ended::Expiring) => Err("the command was stopped".into()),
             // A command that can't start isn't the event's fault. Report an outage, so that the
             // event isn't parked.
             Err(failure) => Err(Outage::new(failure.message).into()),
