@@ -6,11 +6,14 @@
 
 use std::{
     io::{self, PipeReader, PipeWriter},
-    os::fd::OwnedFd,
+    os::{fd::OwnedFd, unix::process::CommandExt},
+    process::Command,
 };
 
-/// Kills its group when this value and all [copies](KillSwitch::copies) are gone. On other systems
-/// it does nothing.
+use rustix::io::{FdFlags, fcntl_setfd};
+
+/// Kills its group when this value and all processes that [share](KillSwitch::share_with) it are
+/// gone. On other systems it does nothing.
 pub struct KillSwitch(PipeReader, PipeWriter);
 
 impl KillSwitch {
@@ -19,10 +22,15 @@ impl KillSwitch {
         io::pipe().map(|(reader, writer)| Self(reader, writer))
     }
 
-    /// Returns the reading and the writing end, for another process to keep open. A write trips the
-    /// switch.
-    pub fn copies(&self) -> io::Result<[OwnedFd; 2]> {
-        Ok([self.0.try_clone()?.into(), self.1.try_clone()?.into()])
+    /// Makes the command's process keep both ends open. They aren't among its standard streams,
+    /// because a write trips the switch.
+    #[allow(unsafe_code, reason = "only code between fork and exec can pass further files to one child alone")]
+    pub fn share_with(&self, command: &mut Command) -> io::Result<()> {
+        let ends: [OwnedFd; 2] = [self.0.try_clone()?.into(), self.1.try_clone()?.into()];
+        let keep_open = move || Ok(ends.iter().try_for_each(|end| fcntl_setfd(end, FdFlags::empty()))?);
+        // SAFETY: the closure only calls `fcntl`, which is allowed after a fork.
+        unsafe { command.pre_exec(keep_open) };
+        Ok(())
     }
 
     /// Replaces the group. A later group with the same id is safe from the switch.
@@ -53,10 +61,7 @@ impl KillSwitch {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::{
-        os::unix::process::{CommandExt, ExitStatusExt},
-        process::Command,
-    };
+    use std::os::unix::process::ExitStatusExt;
 
     use rustix::process::{Pid, Signal, kill_process};
 
@@ -64,17 +69,22 @@ mod tests {
 
     #[test]
     fn only_the_last_holders_end_kills_the_group() {
-        for keeps_copies in [true, false] {
+        for is_shared in [true, false] {
             let mut group = Command::new("sleep").arg("60").process_group(0).spawn().unwrap();
             let switch = KillSwitch::new().unwrap();
             switch.aim_at(group.id().cast_signed()).unwrap();
-            let copies = keeps_copies.then(|| switch.copies().unwrap());
-            drop(switch);
-            if copies.is_some() {
+            let mut holder = Command::new("sleep");
+            if is_shared {
+                switch.share_with(&mut holder).unwrap();
+            }
+            let mut running = holder.arg("60").spawn().unwrap();
+            drop((holder, switch));
+            if is_shared {
                 kill_process(Pid::from_child(&group), Signal::TERM).unwrap();
             }
-            let expected = if keeps_copies { libc::SIGTERM } else { libc::SIGKILL };
+            let expected = if is_shared { libc::SIGTERM } else { libc::SIGKILL };
             assert_eq!(group.wait().unwrap().signal(), Some(expected));
+            running.kill().and_then(|()| running.wait()).unwrap();
         }
     }
 }

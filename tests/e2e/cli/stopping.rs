@@ -108,3 +108,18 @@ async fn a_job_that_exits_with_0_after_a_signal_runs_again() {
     }
     assert_eq!(cli.text(&["once", "job", "--", "echo", "again"]).await, "again\n");
 }
+
+#[tokio::test]
+async fn a_guard_that_prints_leaves_the_command_alone() {
+    if lacks_linux("`/proc`") {
+        return;
+    }
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    // The command writes to the guard's outputs, as a library that is preloaded there would.
+    let script = "for guard in $(cat /proc/$PPID/task/*/children); do
+        [ $guard = $$ ] || { echo loaded >/proc/$guard/fd/1; echo loaded >/proc/$guard/fd/2; echo printed; }
+    done";
+    let (mut holder, mut lines) = start(&cli, "lock run x", script);
+    assert_eq!(next_line(&mut lines).await, "printed");
+    assert!(within("the holder's end", holder.wait()).await.unwrap().success());
+}

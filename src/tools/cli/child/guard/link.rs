@@ -3,7 +3,7 @@
 use std::io::{self, PipeWriter, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::{OnceLock, mpsc};
 use std::thread::{self, JoinHandle};
 
@@ -72,12 +72,10 @@ impl Link {
         let (input, pipe) = io::pipe()?;
         rustix::io::ioctl_fionbio(&pipe, true)?;
         let switch = KillSwitch::new()?;
-        // The guard prints nothing, so its outputs can carry the switch. Even a panic can't write
-        // to the reading end.
-        let [errors, output] = SWITCH.get_or_init(|| switch).copies()?;
         let mut command = this_program()?;
         command.arg(VERB).arg(std::process::id().to_string());
-        command.stdin(input).stdout(output).stderr(errors).process_group(0);
+        command.stdin(input).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        SWITCH.get_or_init(|| switch).share_with(&mut command)?;
         let (started, outcome) = mpsc::channel();
         // `orphans::has_no_descendants` doesn't see the child of another thread.
         let parent = thread::Builder::new().spawn(move || run_guard(command, &started))?;
