@@ -63,6 +63,19 @@ impl Table {
     }
 }
 
+/// Returns a child of this process that has exited, without reaping it.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "`nix` fails on a real-time signal, and `rustix` doesn't return the id")]
+pub fn exited_child() -> Option<i32> {
+    // SAFETY: zeroes are a valid `siginfo_t`, and `waitid` leaves its id at 0 or sets it.
+    let id = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        libc::waitid(libc::P_ALL, 0, &raw mut info, libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
+        info.si_pid()
+    };
+    (id > 0).then_some(id)
+}
+
 /// If this PID namespace doesn't have its own `/proc`, the ids there refer to other processes.
 fn is_proc_ours() -> bool {
     fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&process::id().to_string()))

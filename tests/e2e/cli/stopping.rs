@@ -123,3 +123,15 @@ async fn a_guard_that_prints_leaves_the_command_alone() {
     assert_eq!(next_line(&mut lines).await, "printed");
     assert!(within("the holder's end", holder.wait()).await.unwrap().success());
 }
+
+#[tokio::test]
+async fn an_orphan_that_dies_of_a_real_time_signal_is_reaped() {
+    if lacks_linux("real-time signals") {
+        return;
+    }
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    let script = "orphan=$(sleep 600 >/dev/null & echo $!); kill -40 $orphan
+        while [ -e /proc/$orphan ]; do sleep 0.02; done; echo reaped";
+    let (_holder, mut lines) = start(&cli, "lock run x", script);
+    assert_eq!(next_line(&mut lines).await, "reaped");
+}

@@ -4,14 +4,10 @@
 //! orphans. If this program is PID 1 of a container, it inherits all orphans in the container.
 
 #[cfg(target_os = "linux")]
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
-
-/// Finds an exited child without waiting for it, or reaping it.
-#[cfg(target_os = "linux")]
-const PEEK: WaitPidFlag = WaitPidFlag::WEXITED.union(WaitPidFlag::WNOHANG).union(WaitPidFlag::WNOWAIT);
 
 /// The child processes whose exit status the `run` module waits for.
 static COMMANDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -41,7 +37,8 @@ pub fn forget(command: Pid) {
 /// has a child. Call this on the main thread, which starts the commands and adopts their orphans.
 #[cfg(target_os = "linux")]
 pub fn has_no_descendants() -> bool {
-    waitid(Id::All, PEEK | WaitPidFlag::__WNOTHREAD) == Err(nix::errno::Errno::ECHILD)
+    let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    waitid(Id::All, peek | WaitPidFlag::__WNOTHREAD) == Err(nix::errno::Errno::ECHILD)
 }
 
 /// Returns false, because on other systems a descendant may be another process's child.
@@ -57,10 +54,13 @@ pub fn collect() {}
 /// Reaps the orphans that have exited.
 #[cfg(target_os = "linux")]
 pub fn collect() {
-    while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, PEEK) {
+    use rustix::process::{self, WaitOptions, waitpid};
+    while let Some(id) = ringfence_machine::processes::exited_child() {
         // Leave an exited command for `run` to reap. Until then, `waitid` keeps returning that
         // command instead of other zombies, but `run` reaps the command without delay.
-        if COMMANDS.lock().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
+        if COMMANDS.lock().contains(&Pid::from_raw(id))
+            || waitpid(process::Pid::from_raw(id), WaitOptions::NOHANG).is_err()
+        {
             return;
         }
     }
