@@ -1,10 +1,15 @@
 //! Reads the system's table of processes.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::Path,
     process::{self, Command},
 };
+
+/// The most walks in one search for descendants. Processes that keep forking would allow any
+/// number.
+const WALKS_MAX: usize = 10;
 
 /// A row of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +66,56 @@ impl Table {
             Self::Ps => ps(&["-A"]),
         }
     }
+
+    /// Returns a process's children, or `None` unless the system lists them by parent.
+    pub fn children(self, parent: i32) -> Option<Vec<Process>> {
+        self.lists_children().then(|| child_ids(parent).into_iter().filter_map(|id| self.find(id)).collect())
+    }
+
+    /// Returns at least the descendants of a subreaper. On a busy machine, that is far cheaper than
+    /// [`Table::all`].
+    pub fn below(self, subreaper: i32) -> Vec<Process> {
+        if !self.lists_children() {
+            return self.all();
+        }
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        // A process whose parent exits during the walk moves to the subreaper, so walk again.
+        for _ in 0..WALKS_MAX {
+            let known = seen.len();
+            let mut parents = vec![subreaper];
+            while let Some(parent) = parents.pop() {
+                for id in child_ids(parent).into_iter().filter(|id| seen.insert(*id)) {
+                    found.extend(self.find(id));
+                    parents.push(id);
+                }
+            }
+            if seen.len() == known {
+                break;
+            }
+        }
+        found
+    }
+
+    fn lists_children(self) -> bool {
+        matches!(self, Self::Proc) && is_proc_ours() && Path::new("/proc/thread-self/children").exists()
+    }
+}
+
+fn child_ids(parent: i32) -> Vec<i32> {
+    let lists = read_threads(parent, "children").flat_map(String::from_utf8);
+    lists.flat_map(|list| list.split_whitespace().flat_map(str::parse).collect::<Vec<_>>()).collect()
+}
+
+/// Returns the environment with which a process has started, unless it has overwritten that or
+/// belongs to another user. Only on Linux.
+pub fn environment(id: i32) -> Option<Vec<u8>> {
+    // A thread that has exited has none.
+    read_threads(id, "environ").find(|variables| !variables.is_empty())
+}
+
+fn read_threads(id: i32, file: &str) -> impl Iterator<Item = Vec<u8>> {
+    let threads = fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten();
+    threads.filter_map(move |thread| fs::read(thread.path().join(file)).ok())
 }
 
 /// Returns a child of this process that has exited, without reaping it.
@@ -84,13 +139,13 @@ fn is_proc_ours() -> bool {
 fn parse_stat(id: i32, stat: &str) -> Option<Process> {
     // The program's name stands in parentheses, and may itself contain spaces and parentheses.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    Some(Process {
-        id,
-        state: parse_state(fields.next()?),
-        parent: fields.next()?.parse().ok()?,
-        group: fields.next()?.parse().ok()?,
-        started: fields.nth(16)?.parse().ok()?,
-    })
+    let state = parse_state(fields.next()?);
+    let parent = fields.next()?.parse().ok()?;
+    let group = fields.next()?.parse().ok()?;
+    let threads: u32 = fields.nth(14)?.parse().ok()?;
+    // The state is the main thread's, and the other threads may outlive that.
+    let state = if state == State::Zombie && threads > 1 { State::Running } else { state };
+    Some(Process { id, parent, group, started: fields.nth(1)?.parse().ok()?, state })
 }
 
 fn ps(selection: &[&str]) -> Vec<Process> {
@@ -130,6 +185,25 @@ mod tests {
         let stat = "7 (a) Z 1 (b) T 5 6 6 0 -1 4194304 80 0 0 0 0 0 0 0 20 0 1 0 4242 3133440 350";
         let expected = Process { id: 7, parent: 5, group: 6, started: 4242, state: State::Stopped };
         assert_eq!(parse_stat(7, stat), Some(expected));
+    }
+
+    #[test]
+    fn a_process_runs_until_its_last_thread_has_exited() {
+        for (threads, state) in [(1, State::Zombie), (2, State::Running)] {
+            let stat = format!("7 (a) Z 5 6 6 0 -1 4194304 80 0 0 0 0 0 0 0 20 0 {threads} 0 4242 0 0");
+            assert_eq!(parse_stat(7, &stat).unwrap().state, state);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_search_for_descendants_skips_other_processes() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        let own = process::id().cast_signed();
+        let found: Vec<_> = Table::Proc.below(own).iter().map(|process| process.id).collect();
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert!(found.contains(&child.id().cast_signed()), "{found:?}");
+        assert_eq!(found.contains(&own), !Table::Proc.lists_children());
     }
 
     #[test]

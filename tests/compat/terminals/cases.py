@@ -39,6 +39,8 @@ COMMANDS = {
     "user": (f"{NOBODY} ./work", 1),
     # As under `su -`, only its parent shows where the worker came from.
     "login": (f"env -i setsid --fork --wait {NOBODY} ./work", 1),
+    # As with nginx, neither its group, its parent nor its environment shows that.
+    "daemon": ("sh -c 'env -i setsid --fork ./work; exec ./work notes'", 2),
     "deaf": ("env --ignore-signal=TERM,TSTP,HUP ./work", 1),
     "ignores-term": ("env --ignore-signal=TERM ./work", 1),
     "nested": ("INNER ./work", 1),
@@ -63,6 +65,7 @@ lock    redirected      handling        ctrl-c-handled
 lock    redirected      deaf            ctrl-z-expiry
 lock    redirected      user            kill kill-both kill-guard-stop
 lock    redirected      login           kill stop
+lock    redirected      daemon          cut-off stop
 lock    script          plain           ctrl-c int-worker ctrl-z-fg hang-up sleep-machine
 lock    script          children        kill-group stop-group
 lock    script          reading         answer answer-ctrl-c answer-ctrl-z-fg

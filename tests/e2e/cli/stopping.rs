@@ -3,7 +3,7 @@
 use std::{fs, process::Stdio};
 
 use ringfence_harness::{
-    TestCluster,
+    TestCluster, binaries,
     cli::{Cli, Printed, next_line, printed},
     lacks_linux,
     wait::within,
@@ -134,4 +134,24 @@ async fn an_orphan_that_dies_of_a_real_time_signal_is_reaped() {
         while [ -e /proc/$orphan ]; do sleep 0.02; done; echo reaped";
     let (_holder, mut lines) = start(&cli, "lock run x", script);
     assert_eq!(next_line(&mut lines).await, "reaped");
+}
+
+#[tokio::test]
+async fn an_orphan_without_its_environment_is_stopped_and_an_earlier_child_is_not() {
+    if lacks_linux("`setsid`") {
+        return;
+    }
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    let script = format!("env -i setsid --fork {WORK}; echo adopted; sleep 600");
+    let mut shell = cli.program("sh", &["-c", r#"sleep 600 & echo $!; exec "$@""#, "sh"]);
+    shell.arg(binaries::cli()).args(["lock", "run", "x", "--ttl=1h", "--", "sh", "-c", &script]);
+    let mut holder = shell.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = printed(&mut holder);
+    let earlier = next_line(&mut lines).await;
+    // Of the next two lines, the process id sorts first.
+    let orphan = next_line(&mut lines).await.min(next_line(&mut lines).await);
+    send_signal(holder.id().unwrap(), Signal::TERM);
+    within("the holder's end", holder.wait()).await.unwrap();
+    assert_eq!([is_running(&orphan), is_running(&earlier)], [false, true]);
+    send_signal(earlier.parse::<u32>().unwrap(), Signal::KILL);
 }

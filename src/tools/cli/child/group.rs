@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use tokio::process::Child;
 
 use super::descendants::{Descendants, Snapshot};
-use super::guard::Watch;
+use super::guard::{self, Watch};
 use super::orphans;
 use crate::signals;
 
@@ -38,11 +38,12 @@ impl Drop for Group {
 
 impl Group {
     /// Starts tracking a command that was just spawned with the watch's mark in its environment.
-    pub fn new(id: Pid, watch: Watch) -> Self {
-        watch.set_group(id);
+    pub fn new(id: Pid, orphans_since: Option<u64>, watch: Watch) -> Self {
+        watch.set_group(id, orphans_since);
         orphans::leave_to_its_parent(id);
         let mut descendants = Descendants::new(&watch.mark());
         descendants.group = Some(id);
+        descendants.orphans_since = orphans_since;
         Self { id, watch, descendants, was_asked_to_end: false, is_suspended: false }
     }
 
@@ -93,7 +94,7 @@ impl Group {
         if orphans::has_no_descendants() {
             return Vec::new();
         }
-        self.descendants.outside_group(&Snapshot::take(|process| process == Pid::this()))
+        self.descendants.outside_group(&Snapshot::below(Pid::this(), guard::id))
     }
 
     fn send_to_all(&mut self, signals: &[Signal]) {

@@ -7,6 +7,7 @@
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
+use ringfence_machine::processes::Table;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The child processes whose exit status the `run` module waits for.
@@ -39,6 +40,15 @@ pub fn forget(command: Pid) {
 pub fn has_no_descendants() -> bool {
     let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     waitid(Id::All, peek | WaitPidFlag::__WNOTHREAD) == Err(nix::errno::Errno::ECHILD)
+}
+
+/// Returns the earliest start time of an orphan that counts as the only command's. `is_first` says
+/// that this program had no descendants before the command.
+pub fn earliest_start(command: Pid, is_first: bool) -> Option<u64> {
+    // Elsewhere this program adopts no orphans.
+    let command = cfg!(target_os = "linux").then(|| Table::OWN.find(command.as_raw()))??;
+    // The clock is coarse, so an earlier process may have the command's own start time.
+    Some(command.started + u64::from(!is_first))
 }
 
 /// Returns false, because on other systems a descendant may be another process's child.

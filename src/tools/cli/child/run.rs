@@ -156,6 +156,7 @@ fn spawn(
     let is_one_of_many = place == Place::Background;
     let mut command = Command::from(become_command::prepare(&args.command, is_one_of_many).map_err(failed)?);
     orphans::adopt();
+    let is_first = orphans::has_no_descendants();
     let watch = Watch::begin(lease.cloned()).map_err(failed)?;
     let child = command
         .envs(environment.iter().map(|(name, value)| (name, value)))
@@ -168,7 +169,9 @@ fn spawn(
     let Some(id) = child.id() else {
         return Err(Failure::new(exit::INTERNAL, "INTERNAL", "a started command has no process id"));
     };
-    let group = Group::new(Pid::from_raw(id.cast_signed()), watch);
+    let id = Pid::from_raw(id.cast_signed());
+    let orphans_since = if is_one_of_many { None } else { orphans::earliest_start(id, is_first) };
+    let group = Group::new(id, orphans_since, watch);
     if !is_one_of_many {
         guard::aim_kill_switch(group.id);
     }

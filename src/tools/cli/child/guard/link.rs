@@ -43,6 +43,11 @@ pub fn send(message: &Message<'_>) -> io::Result<Pid> {
     link.insert(Link::start()?).write(&line)
 }
 
+/// Returns the id of the latest guard.
+pub fn id() -> Option<Pid> {
+    LINK.lock().as_ref().map(|link| link.guard)
+}
+
 /// Returns the guard's id, unless it has died or its pipe is full.
 pub fn living_guard() -> Option<Pid> {
     let link = LINK.lock();

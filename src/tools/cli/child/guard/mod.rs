@@ -1,7 +1,8 @@
 //! The guard is a second process that stops this program's commands when this program can't.
 //!
-//! This program, the *holder*, tells the guard over a pipe when each command's lease ends. The
-//! guard has its own process group, so no terminal and no shell signals it.
+//! This program, the *holder*, tells the guard over a pipe when each command's lease ends, and
+//! which orphans it has adopted. The guard has its own process group, so no terminal and no shell
+//! signals it.
 //!
 //! | The guard sees | It does |
 //! |---|---|
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub use self::link::{aim_kill_switch, dismiss};
+pub use self::link::{aim_kill_switch, dismiss, id};
 pub use self::process::{VERB, run};
 pub use self::watch::Watch;
 

@@ -10,7 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getppid};
 
-use super::message::Message;
+use super::message::{Facts, Message};
 use super::now;
 use crate::child::descendants::{Descendants, Snapshot};
 use crate::output::failure::Failure;
@@ -73,13 +73,15 @@ impl Guard {
 
     fn apply(&mut self, line: &str) {
         match Message::parse(line) {
-            Some(Message::Watch { mark, group, deadline }) => {
+            Some(Message::Watch { mark, facts: Facts { group, deadline, orphans_since, orphans } }) => {
                 let new = || Command { processes: Descendants::new(mark), deadline, is_killed: false };
                 let command = self.commands.entry(mark.to_owned()).or_insert_with(new);
                 command.deadline = deadline;
                 // The guard may have missed the command before it knew the group.
                 command.is_killed &= command.processes.group == group;
                 command.processes.group = group;
+                command.processes.orphans_since = orphans_since;
+                command.processes.set_found(&orphans);
             }
             Some(Message::Forget { mark }) => drop(self.commands.remove(mark)),
             None => {}
@@ -113,6 +115,12 @@ impl Guard {
     }
 }
 
+fn snapshot(holder: Pid) -> Snapshot {
+    let below = Snapshot::below(holder, || Some(Pid::this()));
+    // A dead holder's children go to the same process as the guard does.
+    if getppid() == holder { below } else { Snapshot::whole(getppid()) }
+}
+
 /// Signals all processes of these commands, including those that are forked meanwhile.
 fn send_to_all(holder: Pid, commands: &mut [&mut Command], signal: Signal) {
     if commands.is_empty() {
@@ -123,8 +131,7 @@ fn send_to_all(holder: Pid, commands: &mut [&mut Command], signal: Signal) {
     }
     let mut signalled = BTreeSet::new();
     for _ in 0..SEARCHES_MAX {
-        // A dead holder's children go to the same process as the guard does.
-        let snapshot = Snapshot::take(|process| process == holder || process == getppid());
+        let snapshot = snapshot(holder);
         let found = commands.iter_mut().flat_map(|command| command.processes.outside_group(&snapshot));
         let new: Vec<_> = found.filter(|process| signalled.insert(*process)).collect();
         for &process in &new {

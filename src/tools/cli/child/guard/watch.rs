@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use nix::unistd::Pid;
 use parking_lot::Mutex;
+use ringfence_machine::processes::Table;
 
-use super::message::Message;
+use super::message::{Facts, Message, ORPHANS_MAX};
 use super::{link, now};
 use crate::child::descendants;
 use crate::child::lease::{Lease, SLEEP_MAX};
@@ -33,13 +34,11 @@ pub struct Watch(Arc<Mutex<Watched>>);
 #[derive(Default)]
 struct Watched {
     mark: String,
-    group: Option<Pid>,
+    /// Once the deadline in here has passed, it stays, because the guard may have acted on it.
+    facts: Facts,
     lease: Option<Lease>,
     /// When the grace period ends, once it has begun.
     grace_end: Option<Duration>,
-    /// The deadline that the guard knows, if the command has a lease. Once it has passed, it stays,
-    /// because the guard may have acted on it.
-    deadline: Option<Duration>,
     /// The guard that got the latest message. `None` if a message is due.
     informed: Option<Pid>,
     has_ended: bool,
@@ -50,7 +49,8 @@ impl Watch {
     pub fn begin(lease: Option<Lease>) -> io::Result<Self> {
         let now = now();
         let deadline = lease.as_ref().map(|lease| now.saturating_add(lease.until_kill()));
-        let mut watched = Watched { mark: descendants::new_mark(now), lease, deadline, ..Watched::default() };
+        let facts = Facts { deadline, ..Facts::default() };
+        let mut watched = Watched { mark: descendants::new_mark(now), lease, facts, ..Watched::default() };
         watched.send()?;
         let watch = Self(Arc::new(Mutex::new(watched)));
         WATCHED.lock().push(Arc::downgrade(&watch.0));
@@ -67,9 +67,10 @@ impl Watch {
     }
 
     /// Names the process group of the command, which has started.
-    pub fn set_group(&self, group: Pid) {
+    pub fn set_group(&self, group: Pid, orphans_since: Option<u64>) {
         let mut watched = self.0.lock();
-        watched.group = Some(group);
+        watched.facts.group = Some(group);
+        watched.facts.orphans_since = orphans_since;
         watched.report(None);
     }
 
@@ -114,6 +115,7 @@ fn report_always() {
     loop {
         let mut all = Vec::new();
         WATCHED.lock().retain(|watched| watched.upgrade().map(|watched| all.push(watched)).is_some());
+        all.iter().for_each(|watched| note_orphans(watched));
         let guard = link::living_guard();
         match all.into_iter().map(|watched| watched.lock().report(guard)).min() {
             Some(pause) => thread::park_timeout(pause),
@@ -122,16 +124,31 @@ fn report_always() {
     }
 }
 
+/// Looks for the command's orphans, because the system gives no notice of an adoption.
+fn note_orphans(watched: &Mutex<Watched>) {
+    let Facts { group: Some(group), orphans_since: Some(since), .. } = watched.lock().facts else { return };
+    let children = Table::OWN.children(Pid::this().as_raw()).unwrap_or_default();
+    let guard = link::id().map(Pid::as_raw);
+    let orphans =
+        children.iter().filter(|it| it.started >= since && it.group != group.as_raw() && Some(it.id) != guard);
+    let orphans: Vec<_> = orphans.map(|it| (it.id, it.started)).take(ORPHANS_MAX).collect();
+    let mut watched = watched.lock();
+    if watched.facts.orphans != orphans {
+        watched.facts.orphans = orphans;
+        watched.informed = None;
+    }
+}
+
 impl Watched {
     fn time_left(&self) -> Duration {
-        self.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_sub(now()))
+        self.facts.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_sub(now()))
     }
 
     /// Sends a message unless `guard` is up to date. Returns the pause until the next report.
     fn report(&mut self, guard: Option<Pid>) -> Duration {
-        let known = self.deadline;
+        let known = self.facts.deadline;
         if let Some(later) = self.later_deadline() {
-            self.deadline = Some(later);
+            self.facts.deadline = Some(later);
             self.informed = None;
         }
         if !self.has_ended && (guard.is_none() || self.informed != guard) {
@@ -140,7 +157,7 @@ impl Watched {
         }
         if known.is_some_and(|known| known <= now()) {
             // The message may have come too late.
-            self.deadline = known;
+            self.facts.deadline = known;
         }
         Some(self.time_left())
             .filter(|left| !left.is_zero())
@@ -152,7 +169,7 @@ impl Watched {
     /// This also makes the session notice a lapse. Its own timer stands still while the machine is
     /// suspended.
     fn later_deadline(&self) -> Option<Duration> {
-        let (lease, known) = self.lease.as_ref().zip(self.deadline)?;
+        let (lease, known) = self.lease.as_ref().zip(self.facts.deadline)?;
         let now = now();
         let lease_end = now.saturating_add(lease.until_kill());
         let deadline = self.grace_end.filter(|_| lease.was_closed()).unwrap_or(lease_end);
@@ -162,7 +179,7 @@ impl Watched {
     fn send(&mut self) -> io::Result<()> {
         let message = match self.has_ended {
             true => Message::Forget { mark: &self.mark },
-            false => Message::Watch { mark: &self.mark, group: self.group, deadline: self.deadline },
+            false => Message::Watch { mark: &self.mark, facts: self.facts.clone() },
         };
         self.informed = Some(link::send(&message)?);
         Ok(())
