@@ -2,6 +2,7 @@
 
 mod benchmarks;
 mod commands;
+mod fencing;
 mod hints;
 mod holding;
 mod imports;

@@ -92,6 +92,10 @@ impl Binding {
         }
     }
 
+    pub(super) fn instance(&self) -> Option<u64> {
+        self.own.map(|own| own.instance).filter(|instance| *instance != 0)
+    }
+
     pub(super) fn is_bound(&self) -> bool {
         self.own.is_some()
     }

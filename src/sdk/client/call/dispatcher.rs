@@ -246,6 +246,10 @@ impl Dispatcher {
         self.binding.lock().moves
     }
 
+    pub(crate) fn instance(&self) -> Option<u64> {
+        self.binding.lock().instance()
+    }
+
     /// Binds the client to the header's cluster. Returns false if another task has moved the client
     /// since the caller read `known`.
     pub(super) fn move_to(&self, header: &v1::ResponseHeader, known: Known) -> bool {

@@ -271,6 +271,13 @@ impl Client {
         self.shared.dispatcher.moves()
     }
 
+    /// The instance id of the client's cluster, once a member has sent it. Only for the `ringfence`
+    /// command.
+    #[doc(hidden)]
+    pub fn cluster_instance(&self) -> Option<u64> {
+        self.shared.dispatcher.instance()
+    }
+
     /// The deadline of a call that starts now.
     pub(crate) fn out_of_time(&self) -> Instant {
         Instant::now() + self.deadline.unwrap_or(DEADLINE_DEFAULT)

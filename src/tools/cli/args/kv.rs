@@ -22,8 +22,7 @@ Examples:
   ringfence kv put jobs/ payload --sequential                jobs/00000000000000000001
   ringfence kv put jobs/7 --keep-value --session 1f0c9a7be23d4455
                                                              hand the job to another worker's session
-  ringfence kv put result 42 --holds \"$RINGFENCE_LOCK=$RINGFENCE_TOKEN\"
-                                                             refused (exit code 3) once the token no longer holds the lock")]
+  ringfence kv put result 42 --holds nightly=12              refused (exit code 3) once the token no longer holds the lock")]
     Put(PutArgs),
     /// Print the value of one key.
     #[command(after_help = "\
@@ -143,6 +142,8 @@ pub struct PutArgs {
     /// Write only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
+    #[command(flatten)]
+    pub fence: FenceArgs,
     /// KEY and VALUE are base64.
     #[arg(long)]
     pub base64: bool,
@@ -233,6 +234,8 @@ pub struct DeleteArgs {
     /// Delete only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
+    #[command(flatten)]
+    pub fence: FenceArgs,
     /// KEY and --to are base64.
     #[arg(long)]
     pub base64: bool,
@@ -268,4 +271,15 @@ pub struct TxnArgs {
     /// Read the transaction from this file, as JSON; `-` is standard input.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["compare", "then", "otherwise"], value_parser = file("--file"))]
     pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub fence: FenceArgs,
+}
+
+/// The option of writes that may run under `lock run`, `elect run`, `shards run` or `once`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct FenceArgs {
+    /// Write even if an enclosing `run` or `once` has lost its lock. By default, such a write is
+    /// refused (exit code 3).
+    #[arg(long)]
+    pub unfenced: bool,
 }

@@ -5,6 +5,7 @@
 //! them. If `run` commands are nested, those variables describe the innermost claim. [`CLAIMS`]
 //! also lists the outer claims, so that a command can find any enclosing claim by name.
 
+use ringfence_client::{Client, Session};
 use serde::{Deserialize, Serialize};
 
 use crate::output::failure::Failure;
@@ -23,19 +24,41 @@ const CLAIMS: &str = "RINGFENCE_CLAIMS";
 
 /// A claim that an enclosing `run` command holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Surrounding {
-    name: String,
+pub struct Surrounding {
+    pub name: String,
     session: String,
-    token: u64,
+    pub token: u64,
+    /// The instance id of the claim's cluster, in hex. Older releases give none.
+    pub instance: Option<String>,
+    /// The endpoints at which the claim was made.
+    #[serde(default)]
+    pub endpoints: Vec<String>,
+}
+
+/// Returns the instance id of a client's cluster as a claim carries it.
+pub fn instance(client: &Client) -> Option<String> {
+    client.cluster_instance().map(|id| format!("{id:016x}"))
 }
 
 /// Returns the environment variables for the child command of a `run` subcommand. The claim's name
 /// is stored in the variable called `variable`. For a lock set, the variables that hold a single
 /// name or token describe the set's first lock.
-pub fn variables(variable: &'static str, session: u64, set: &[(String, u64)]) -> Vec<(&'static str, String)> {
-    let session = session_hex(session);
-    let mut claims = outer(&|name| std::env::var(name).ok());
-    claims.extend(set.iter().cloned().map(|(name, token)| Surrounding { name, session: session.clone(), token }));
+pub fn variables(
+    variable: &'static str,
+    endpoints: &[String],
+    session: &Session,
+    set: &[(String, u64)],
+) -> Vec<(&'static str, String)> {
+    let instance = instance(session.client());
+    let session = session_hex(session.id());
+    let mut claims = surrounding();
+    claims.extend(set.iter().cloned().map(|(name, token)| Surrounding {
+        name,
+        session: session.clone(),
+        token,
+        instance: instance.clone(),
+        endpoints: endpoints.to_vec(),
+    }));
     let (name, token) = set.first().cloned().unwrap_or_default();
     let tokens: Vec<String> = set.iter().map(|(_, token)| token.to_string()).collect();
     vec![
@@ -48,9 +71,14 @@ pub fn variables(variable: &'static str, session: u64, set: &[(String, u64)]) ->
     ]
 }
 
+/// Returns the claims of all enclosing `run` commands, the innermost last.
+pub fn surrounding() -> Vec<Surrounding> {
+    outer(&|name| std::env::var(name).ok())
+}
+
 /// Returns the session and the token of each claim that an enclosing `run` holds on this name.
 pub fn enclosing(name: &str) -> Vec<(String, u64)> {
-    let claims = outer(&|name| std::env::var(name).ok()).into_iter();
+    let claims = surrounding().into_iter();
     claims.filter(|claim| claim.name == name).map(|claim| (claim.session, claim.token)).collect()
 }
 

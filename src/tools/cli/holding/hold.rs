@@ -74,7 +74,7 @@ impl Held {
         let claims = self.guard.claims().iter();
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
-        let mut environment = environment::variables(variable, self.session.id(), &claims);
+        let mut environment = environment::variables(variable, &context.endpoints.0, &self.session, &claims);
         environment.extend(cluster_variables(context));
         let lost = self.ended(context.output);
         let (ended, left_processes) = run::run(args, &environment, Some(&self.session), signals, lost).await?;

@@ -19,11 +19,6 @@ pub fn bytes_of(text: &OsStr, base64: bool) -> Result<Vec<u8>, Failure> {
     })
 }
 
-pub fn not_held((name, token): &(String, u64)) -> Failure {
-    let message = format!("token {token} doesn't hold `{}`; nothing was written", escape(name.as_bytes()));
-    Failure::no("NOT_HELD", message).next("`ringfence lock show NAME` shows its current owner")
-}
-
 pub fn odd_answer() -> Failure {
     Failure::new(exit::INTERNAL, "PROTOCOL", "the answer doesn't match the request")
         .next("check with `ringfence --version` and `ringfence cluster status` that the versions are compatible")

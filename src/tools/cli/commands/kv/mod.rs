@@ -2,6 +2,7 @@
 //! `kv list` is in [`crate::commands::kv::list`].
 
 mod common;
+mod fence;
 pub mod list;
 mod sweep;
 pub mod txn_json;
@@ -11,11 +12,12 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use ringfence_client::{
-    DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
+    DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, TxnResult,
 };
 
 pub use self::common::bytes_of;
-use self::common::{not_held, odd_answer};
+use self::common::odd_answer;
+use self::fence::Fence;
 use crate::args::kv::{DeleteArgs, GetArgs, HistoryArgs, KvCommand, PutArgs, TxnArgs};
 use crate::context::{Context, Done, freshness};
 use crate::options::Optional;
@@ -59,9 +61,10 @@ async fn put(context: &Context, args: PutArgs) -> Done {
         .with_flag(args.prev, PutOptions::prev)
         .with_flag(args.keep_value, PutOptions::keep_value)
         .with_flag(args.keep_session, PutOptions::keep_session);
-    let result = match &args.holds {
-        None => context.client.kv().put_with(key, value, options).await?,
-        Some(holds) => match fenced(context, holds, Op::put_with(key, value, options)).await? {
+    let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
+    let result = match fence.is_empty() {
+        true => context.client.kv().put_with(key, value, options).await?,
+        false => match fence.apply(context, Op::put_with(key, value, options)).await? {
             OpResult::Put(result) => result,
             _ => return Err(odd_answer()),
         },
@@ -114,9 +117,10 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
         None => (DeleteOptions::key(&key), None),
     };
     let options = if args.prev { options.prev() } else { options };
-    let deleted = match &args.holds {
-        None => context.client.kv().delete_with(options).await.map_err(Failure::from),
-        Some(holds) => match fenced(context, holds, Op::delete_with(options)).await {
+    let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
+    let deleted = match fence.is_empty() {
+        true => context.client.kv().delete_with(options).await.map_err(Failure::from),
+        false => match fence.apply(context, Op::delete_with(options)).await {
             Ok(OpResult::Delete(result)) => Ok(result),
             Ok(_) => Err(odd_answer()),
             Err(failure) => Err(failure),
@@ -124,7 +128,7 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
     };
     let (result, claims_left) = match (deleted, span) {
         (Err(failure), Some(span)) if sweep::overcomes(&failure, &span, args.in_parts) => {
-            sweep::sweep(context, span, &args).await.map_err(sweep::suggest_parts)?
+            sweep::sweep(context, span, &fence, &args).await.map_err(sweep::suggest_parts)?
         }
         (Err(failure), Some(_)) => return Err(sweep::suggest_parts(failure)),
         (deleted, _) => (deleted?, 0),
@@ -143,16 +147,6 @@ fn delete_line(result: &DeleteResult) -> String {
         line.push_str(&format!("\n{}  {}", escape(&kv.key), escape(&kv.value)));
     }
     line
-}
-
-/// Applies one operation, but only if the token holds the lock.
-async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpResult, Failure> {
-    let (name, token) = holds;
-    let result = context.client.kv().txn(Txn::new().when_holds(name, *token).then(op)).await?;
-    if !result.succeeded {
-        return Err(not_held(holds));
-    }
-    result.results.into_iter().next().ok_or_else(odd_answer)
 }
 
 async fn history(context: &Context, args: HistoryArgs) -> Done {
@@ -193,7 +187,15 @@ async fn txn(context: &Context, args: TxnArgs) -> Done {
         })?;
         txn_json::txn(&text).map_err(|error| Failure::usage(error.to_string()).next("docs/cli.md shows the format"))?
     };
-    let result = context.client.kv().txn(txn).await?;
+    let fence = Fence::new(context, None, args.fence).await?;
+    let result = match fence.is_empty() {
+        true => context.client.kv().txn(txn).await?,
+        // The fence needs a transaction of its own, because a failed comparison runs `else`.
+        false => match fence.apply(context, Op::txn(txn)).await? {
+            OpResult::Txn(result) => result,
+            _ => return Err(odd_answer()),
+        },
+    };
     context.output.either(|| shapes::txn(&result), || txn_lines(&result))?;
     Ok(if result.succeeded { exit::DONE } else { exit::NO })
 }

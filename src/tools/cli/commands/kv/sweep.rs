@@ -11,7 +11,8 @@
 
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
-use super::common::{not_held, odd_answer};
+use super::common::odd_answer;
+use super::fence::Fence;
 use crate::args::kv::DeleteArgs;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -56,8 +57,12 @@ fn is_in_tree((from, end): &Span) -> bool {
 
 /// Deletes all keys in the range except claims. Returns the deleted keys, and the number of claims
 /// that were left in place.
-pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(DeleteResult, u64), Failure> {
-    let (prev, holds) = (args.prev, args.holds.as_ref());
+pub async fn sweep(
+    context: &Context,
+    span: Span,
+    fence: &Fence,
+    args: &DeleteArgs,
+) -> Result<(DeleteResult, u64), Failure> {
     let mut part_keys = (args.in_parts || is_in_tree(&span)).then_some(PART_KEYS_MAX);
     let (mut all, mut claims_left) = (DeleteResult::default(), 0);
     let (start, mut end) = span.clone();
@@ -67,14 +72,11 @@ pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(
         let (from, claims) = part.map_err(|failure| after_some(failure, all.deleted))?;
         let (spans, from) = between(&claims, (from, end.clone()));
         let mut txn = Txn::new();
-        if let Some((name, token)) = holds {
-            txn = txn.when_holds(name, *token);
-        }
         for (start, end) in &spans {
             let options = DeleteOptions::range(start, end);
-            txn = txn.then(Op::delete_with(if prev { options.prev() } else { options }));
+            txn = txn.then(Op::delete_with(if args.prev { options.prev() } else { options }));
         }
-        let result = match context.client.kv().txn(txn).await.map_err(Failure::from) {
+        let result = match fence.commit(context, txn).await {
             Err(failure) if overcomes(&failure, &span, args.in_parts) && tries < TRIES_MAX => {
                 if exceeds(&failure, PREVIOUS_BYTES) {
                     part_keys = part_keys.map(|keys| keys.div_ceil(2));
@@ -84,9 +86,6 @@ pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(
             }
             result => result.map_err(|failure| after_some(failure, all.deleted))?,
         };
-        if let Some(holds) = holds.filter(|_| !result.succeeded) {
-            return Err(after_some(not_held(holds), all.deleted));
-        }
         all.revision = result.revision;
         for result in result.results {
             let OpResult::Delete(deleted) = result else { return Err(odd_answer()) };

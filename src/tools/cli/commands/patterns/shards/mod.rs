@@ -57,6 +57,7 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
     let mut signals = Signals::new()?;
     let commands = Arc::new(Commands {
         args: args.run.clone(),
+        endpoints: context.endpoints.0.clone(),
         variables: hold::cluster_variables(context),
         output: context.output,
         signals: broadcast::Sender::new(16),
@@ -150,6 +151,7 @@ async fn take_shares(
 /// The commands of all shares.
 struct Commands {
     args: RunArgs,
+    endpoints: Vec<String>,
     variables: Vec<(&'static str, String)>,
     output: Output,
     signals: broadcast::Sender<Signal>,
@@ -172,7 +174,7 @@ impl Commands {
         let number = share.number();
         let _running = self.running[number as usize].lock().await;
         let claims = [(share.lock().to_owned(), share.token())];
-        let mut variables = environment::variables(environment::LOCK, share.session().id(), &claims);
+        let mut variables = environment::variables(environment::LOCK, &self.endpoints, share.session(), &claims);
         variables.extend([("RINGFENCE_SHARE", number.to_string()), ("RINGFENCE_SHARES", share.count().to_string())]);
         variables.extend(self.variables.iter().cloned());
         let over = async {
