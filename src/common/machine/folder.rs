@@ -148,6 +148,11 @@ impl Folder {
         owners::give_open(file, &self.handle)
     }
 
+    /// Keeps other users out of the folder, if this user may decide that.
+    pub fn close_to_others(&self) {
+        owners::close_to_others(&self.handle);
+    }
+
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         Ok(renameat(&self.handle, from, &self.handle, to)?)
     }

@@ -1,5 +1,5 @@
 //! Gives the files that root creates to the user who owns their directory, so that a server that
-//! once ran as root still starts as its own user.
+//! once ran as root still starts as its own user. Keeps all other users out of those files.
 
 use std::{
     fs::{self, File, Metadata, Permissions},
@@ -8,7 +8,24 @@ use std::{
     path::Path,
 };
 
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
+
+/// Makes each file and folder that this process creates private to its user, whatever the umask
+/// was. sled creates its files without asking for a mode.
+pub fn create_only_private_files() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Closes a directory to other users. A group that may write to it stays, because that is how
+/// Kubernetes grants a volume. Does nothing if the directory is another user's, or if its file
+/// system has no permissions.
+pub(crate) fn close_to_others(directory: &File) {
+    let Ok(mode) = directory.metadata().map(|found| found.mode() & 0o7777) else { return };
+    let closed = if mode & 0o020 == 0 { mode & !0o077 } else { mode & !0o007 };
+    if closed != mode {
+        let _ = directory.set_permissions(Permissions::from_mode(closed));
+    }
+}
 
 /// If root created this file or directory, and its parent directory belongs to another user, makes
 /// that user the owner.

@@ -53,6 +53,9 @@ pub fn main() -> ExitCode {
     let command = || documents::with_commands(flags::command().version(ringfence_version::VERSION));
     // clap exits here for `--help` and `--version` (code 0), and for invalid flags (code 2).
     let matches = command().get_matches();
+    if matches!(matches.subcommand_name(), None | Some("restore" | "readdress" | "check")) {
+        ringfence_machine::owners::create_only_private_files();
+    }
     match matches.subcommand() {
         Some(("restore", matches)) => return offline::restore(matches),
         Some(("readdress", matches)) => return offline::readdress(matches),

@@ -134,6 +134,26 @@ async fn a_directory_in_use_or_without_data_is_refused() {
 }
 
 #[tokio::test]
+async fn no_other_user_can_read_the_data_or_a_backup() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let others_rights = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o077;
+    let (cluster, cli) = ringfence_harness::cli::Cli::with_cluster(1).await;
+    let (data, home) = (cluster.node(1).data(), tempfile::tempdir().unwrap());
+    let backup = home.path().join("today.backup");
+    cli.text(&["backup", backup.to_str().unwrap()]).await;
+    let folders = [data.join("log"), data.join("snapshots")];
+    for path in folders.iter().chain([&backup, &data.join("log/db")]) {
+        assert_eq!(others_rights(path), 0, "{}", path.display());
+    }
+
+    // Version 0.8 left these open.
+    cluster.kill([1]).await;
+    folders.iter().for_each(|folder| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).unwrap());
+    cluster.revive(1).await;
+    assert_eq!(folders.map(|folder| others_rights(&folder)), [0, 0]);
+}
+
+#[tokio::test]
 async fn an_interrupted_first_start_is_not_damage() {
     // The files that exist after each step of a first start. `tests/power` covers what a power cut
     // does to their contents.

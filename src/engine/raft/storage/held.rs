@@ -17,7 +17,7 @@ use ringfence_machine::folder::Folder;
 
 use super::{
     backends::layout,
-    paths::{LOG, LOG_COPY, Paths, SNAPSHOTS},
+    paths::{EVIDENCE, LOG, LOG_COPY, Paths, SNAPSHOTS},
 };
 use crate::{StartError, errors::start_error, failure::is_gone};
 
@@ -80,6 +80,13 @@ impl Held {
             Err(error) if is_gone(&error) => displaced(GONE),
             _ => self.log.expect_in_place().and(self.snapshots.expect_in_place()),
         }
+    }
+
+    /// Keeps other users out of the folders that hold values. Releases up to 0.8 left them open.
+    /// The directory itself may hold an operator's files too.
+    pub fn close_to_others(&self) {
+        let evidence = self.root.folder(EVIDENCE).ok().flatten().map(Arc::new);
+        [self.log(), self.snapshots(), evidence].iter().flatten().for_each(|folder| folder.close_to_others());
     }
 
     /// Returns `log`, unless it is missing.

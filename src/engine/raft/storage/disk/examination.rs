@@ -82,6 +82,7 @@ impl Log {
         let paths = &held.paths;
         let engine = candidate.accept().map_err(|error| in_log(paths, error))?;
         RealFiles::open(&held).map_err(|error| start_error(&paths.snapshots(), error))?;
+        held.close_to_others();
         let finished = engine.remove_tail().and_then(|()| directory::give_all_to_owner(&paths.directory));
         finished.map_err(|error| start_error(&paths.directory, error))?;
         Ok(Arc::new(engine))

@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use crate::output::exit;
@@ -101,6 +101,10 @@ pub fn may_replace(file: &Path, force: bool) -> Result<(), Failure> {
     }
 }
 
+/// A backup holds every value, and the hashes of all passwords.
+const PRIVATE: u32 = 0o600;
+const OTHER_USERS: u32 = 0o007;
+
 /// An incomplete backup file. Dropping this value removes the file, unless `finish` has renamed it.
 pub struct Partial {
     pub path: PathBuf,
@@ -116,22 +120,25 @@ impl Partial {
         let failed = |error: &io::Error| Failure::io(&path.display().to_string(), error).next(BESIDE);
         // Reuse a file that an interrupted backup left behind. Lock the file before truncating it,
         // because another process may still be writing to the file.
-        let file = File::options().create(true).truncate(false).write(true).open(&path);
+        let file = File::options().create(true).truncate(false).write(true).mode(PRIVATE).open(&path);
         let file = file.map_err(|error| failed(&error))?;
         if file.try_lock().is_err() {
             let message = format!("{} is being written by another process", path.display());
             return Err(Failure::new(exit::IO, "IO", message).next("wait for it, or name another file"));
         }
         file.set_len(0).map_err(|error| failed(&error))?;
+        // A leftover file has its old mode. A file system without permissions may refuse this.
+        let _ = file.set_permissions(fs::Permissions::from_mode(PRIVATE));
         Ok(Self { path, file, finished: false })
     }
 
-    /// Renames the file to its final name, durably. The new file keeps the permissions of the file
-    /// that it replaces.
+    /// Renames the file to its final name, durably. The new file keeps the permissions that the
+    /// owner and the group had on the file that it replaces.
     pub fn finish(mut self, whole: &Path) -> Result<(), Failure> {
         let failed = |error: io::Error| Failure::io(&whole.display().to_string(), &error);
         if let Ok(replaced) = fs::metadata(whole) {
-            fs::set_permissions(&self.path, replaced.permissions()).map_err(failed)?;
+            let mode = replaced.permissions().mode() & !OTHER_USERS;
+            fs::set_permissions(&self.path, fs::Permissions::from_mode(mode)).map_err(failed)?;
         }
         fs::rename(&self.path, whole).map_err(|error| failed(error).next(BESIDE))?;
         self.finished = true;
