@@ -128,6 +128,34 @@ async fn every_operation_is_checked_against_the_roles() {
 }
 
 #[tokio::test]
+async fn the_role_of_zookeepers_clients_gets_around_no_acl_through_another_protocol() {
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).http()).await;
+    let admin = roles_on(&cluster, &[]).await;
+    grant_anonymous(&admin, "z*").await;
+    let secret = Create { acl: unreadable(), ..Create::new("/job/holder", "the secret", EPHEMERAL) };
+    zk.all([create("/job", "", PERSISTENT), Request::Create(secret)]).await;
+    let home = tempfile::tempdir().unwrap();
+    let anonymous = Cli::of(&cluster).at_home(home.path());
+    anonymous.text(&["kv", "put", "zoo", "open"]).await;
+
+    let key = "zk/job/holder";
+    for words in [["get", key], ["list", "z"], ["history", key], ["watch", key], ["delete", key]] {
+        let refusal = anonymous.fails(1, &[&["kv"], &words[..]].concat()).await;
+        assert!(refusal.to_string().contains("past the ACLs"), "{words:?}: {refusal}");
+    }
+    let address = cluster.node(1).http_address().unwrap();
+    for path in ["/v1/kv/zk/job/holder", "/v1/browse/keys?prefix=zk/job/", "/v1/browse/lock?name=zk/job"] {
+        let body = ringfence_harness::http::ask(address, "GET", path).await.unwrap().body;
+        assert!(!body.contains("the secret"), "{path}: {body}");
+    }
+    let shown = anonymous.text(&["lock", "show", "zk/job"]).await;
+    assert!(shown.contains(key) && !shown.contains("the secret"), "{shown}");
+    assert!(admin.text(&["lock", "show", "zk/job"]).await.contains("the secret"));
+    assert!(admin.text(&["kv", "get", key]).await.contains("the secret"));
+    zk.all([delete("/job/holder")]).await;
+}
+
+#[tokio::test]
 async fn acls_and_pipelined_writes_count_in_a_users_quota() {
     let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("bytes_each", 30_000)).await;
     let entries = (0..10).flat_map(|user| acl(perms::READ, "sasl", &format!("{user}{}", "x".repeat(900))));

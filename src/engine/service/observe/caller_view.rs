@@ -12,6 +12,7 @@ use ringfence_core::{
     access::{Access, ActsFor, GrantsOf, Rights},
     inspect::{ClaimRef, QueueRef, SessionRef},
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
+    tree::NodeCount,
 };
 use ringfence_proto::v1::Period;
 
@@ -19,7 +20,7 @@ pub use super::keyset::KeySet;
 use super::timeline::{ElectionNames, History, HoldsSnapshot, Load, LockHistory, Roster};
 use crate::{
     ServiceError,
-    access::authorization::{self, Need, Principal, everything},
+    access::authorization::{self, Need, Principal, everything, tree_keys},
     calls::service::Service,
     errors::Result,
 };
@@ -33,6 +34,9 @@ pub struct Permissions {
     pub lock: KeySet,
     /// The lock names whose owners and waiters the caller may see.
     pub(super) see: KeySet,
+    /// Like `read`, but with the ZooKeeper nodes whose values only their ACLs may show. The caller
+    /// may see who holds them.
+    pub(super) listed: KeySet,
     user: String,
 }
 
@@ -46,11 +50,17 @@ impl Permissions {
             let rules = roles.clone().flat_map(|role| &role.rules).filter(|rule| has(rule.rights));
             if may_all { KeySet::of([&everything()]) } else { KeySet::of(rules.map(|rule| &rule.span)) }
         };
+        let has_tree = state.read(&NodeCount) != Ok(0);
+        let past_acls = |keys: KeySet| match has_tree && !keys.is_everything() {
+            true => tree_keys().iter().fold(keys, |keys, nodes| keys.without(nodes)),
+            false => keys,
+        };
         let grants = state.read(&GrantsOf(&user)).unwrap_or_default();
         Self {
             admin: may_all || grants.allow(&everything(), Rights { admin: true, ..Rights::default() }),
-            read: keys(|rights| rights.read),
-            write: keys(|rights| rights.write),
+            read: past_acls(keys(|rights| rights.read)),
+            write: past_acls(keys(|rights| rights.write)),
+            listed: keys(|rights| rights.read),
             lock: keys(|rights| rights.lock),
             see: keys(|rights| rights.read || rights.lock),
             user,

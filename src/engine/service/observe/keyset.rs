@@ -52,6 +52,13 @@ impl KeySet {
         self.0.iter().map(cut).filter(|(start, end)| before(start, end)).map(span)
     }
 
+    /// The set without the keys of a span.
+    pub(crate) fn without(&self, unwanted: &Span) -> Self {
+        let (from, to) = unwanted.edges();
+        let around = [Span::Between { start: Bytes::new(), end: from }].into_iter().chain(to.map(Span::From));
+        Self::of(&around.flat_map(|side| self.within(&side)).collect::<Vec<_>>())
+    }
+
     /// The last interval that begins at this key or before it.
     fn last_from(&self, key: &[u8]) -> Option<&Interval> {
         self.0[..self.0.partition_point(|(start, _)| start[..] <= *key)].last()
@@ -87,6 +94,11 @@ mod tests {
         assert_eq!(set.within(&prefix("a")).collect::<Vec<_>>(), [prefix("app/")]);
         assert_eq!(set.within(&prefix("app/x")).collect::<Vec<_>>(), [prefix("app/x")]);
         assert!(set.covers(&prefix("app/x").edges()) && !set.covers(&prefix("b").edges()));
+        let rest = set.without(&prefix("app/x"));
+        assert_eq!(
+            ["app/w", "app/x1", "app/y", "b"].map(|key| rest.contains(key.as_bytes())),
+            [true, false, true, true]
+        );
         assert!(!set.is_everything() && KeySet::of(&[prefix("")]).is_everything());
     }
 }

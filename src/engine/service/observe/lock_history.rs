@@ -1,7 +1,7 @@
 //! Answers who held a lock, and how each hold ended, from the records of all members.
 
 use futures::future::{BoxFuture, join};
-use ringfence_core::{ClaimView, SessionId, Span, query::Queue, tree::NodeCount};
+use ringfence_core::{ClaimView, SessionId, Span, query::Queue};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange},
     v1::{LockHistoryRequest, LockHistoryResponse, LockKey, Period, RecordedHold},
@@ -15,7 +15,11 @@ use super::losses::{
 };
 use super::{description, keyset::KeySet, lock_keys};
 use crate::{
-    access::authorization::Need, calls::service::Service, cluster::members::Members, errors::Result, proposer::wall_ms,
+    access::authorization::{Need, has_tree},
+    calls::service::Service,
+    cluster::members::Members,
+    errors::Result,
+    proposer::wall_ms,
 };
 
 /// Maximum number of a lock's present owners in an answer.
@@ -42,7 +46,7 @@ pub fn list<'a>(
         } else {
             let (queue, _) = service.look(&Queue { name: wanted.name.clone(), limit: OWNERS_MAX })?;
             present.extend(queue.owners.into_iter().filter(|_| !wanted.lost).map(|owner| present_hold(service, owner)));
-            if !wanted.lost && has_tree(service) && node_key(&wanted.name).is_some() {
+            if !wanted.lost && has_tree(&service.member().replica) && node_key(&wanted.name).is_some() {
                 let name = wanted.name.clone();
                 let nodes = service.survey(move |visible| lock_keys::find(visible, &name, OWNERS_MAX)).await?;
                 present.extend(nodes.keys.into_iter().map(|node| present_node(service, node)));
@@ -95,10 +99,6 @@ fn held_by(service: &Service, id: SessionId, session_owner: String, value: &[u8]
     }
 }
 
-fn has_tree(service: &Service) -> bool {
-    service.member().replica.read(&NodeCount) != Ok(0)
-}
-
 async fn gather(
     service: &Service,
     members: &Members,
@@ -117,7 +117,7 @@ async fn gather(
     present.retain(|hold| !ended().any(|ended| ended.token == hold.token && ended.name == hold.name));
     restrict(&mut search, service)?;
     parts.push(LockRecords { holds: present, ..LockRecords::default() });
-    if !has_tree(service) {
+    if !has_tree(&service.member().replica) {
         parts.iter_mut().for_each(|part| part.nodes = None);
     }
     Ok(LockHistoryResponse { silent_members, ..combine(&search, parts) })
@@ -129,7 +129,7 @@ fn restrict(search: &mut HoldSearch, service: &Service) -> Result<()> {
         |set: KeySet| set.spans().map(|span| span.edges()).map(|(start, end)| NameRange { start, end }).collect();
     let permissions = service.permissions()?;
     search.visible = ranges(permissions.see);
-    search.readable = ranges(permissions.read);
+    search.readable = ranges(permissions.listed);
     Ok(())
 }
 

@@ -54,15 +54,17 @@ pub fn find(visible: &Visible, name: &[u8], limit: usize) -> LockKeysResponse {
     let is_redis = node.is_none();
     let mut found = Vec::new();
     let mut partial = false;
+    let listed = &visible.permissions().listed;
+    let keys = |span: &Span| listed.within(span).flat_map(|span| visible.state.keys_in(&span));
     for key in node.into_iter().chain(redis_keys(name)) {
         let below = Span::Prefix([key.strip_suffix(b"/").unwrap_or(&key), b"/"].concat().into());
         let own = Span::Key(key.clone());
-        partial |= !visible.permissions().read.covers(&if is_redis { &own } else { &below }.edges());
+        partial |= !listed.covers(&if is_redis { &own } else { &below }.edges());
         let may_lock = |it: &KeyVersion<&[u8]>| match is_redis {
             true => !it.claim && (it.key == key || visible.remaining_ms(it.key).is_some()),
             false => it.session.is_some(),
         };
-        found.extend(visible.keys(&own).chain(visible.keys(&below).filter(|it| it.key != key)).filter(may_lock));
+        found.extend(keys(&own).chain(keys(&below).filter(|it| it.key != key)).filter(may_lock));
     }
     found.sort_by_key(|version| version.create_revision);
     let mut bytes = 0;
@@ -93,9 +95,10 @@ fn describe(visible: &Visible, version: &KeyVersion<&[u8]>) -> LockKey {
     let session = version.session.and_then(|id| visible.state.session_ref(id));
     let node = path_of(version.key).and_then(|path| visible.state.read(&Node(path)).ok()?);
     let of_session = session.map(|session| session.ttl_ms.saturating_sub(visible.renewed_ms_ago(session)));
+    let value = if visible.permissions().read.contains(version.key) { version.value } else { &[] };
     LockKey {
         key: Bytes::copy_from_slice(version.key),
-        value: text_of(hash_fields(version.value).as_deref().unwrap_or(version.value)),
+        value: text_of(hash_fields(value).as_deref().unwrap_or(value)),
         token: version.create_revision,
         since_wall_ms: node.map_or(version.wall_ms, |node| node.stat.created_wall_ms),
         session_id: session.map_or(0, |session| session.id.0),

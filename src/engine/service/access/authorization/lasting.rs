@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ringfence_replica::Replica;
 
-use super::{Principal, needs::Need};
+use super::{Principal, has_tree, needs::Need};
 use crate::{errors::ServiceError, member::Member};
 
 /// The permission of a long-running request, which is checked again whenever the rules change.
@@ -14,21 +14,26 @@ pub struct Lasting {
     need: Need,
     /// Revision of the rules at the last check; 0 before the first.
     rules: u64,
+    /// Whether the need will widen when ZooKeeper's tree is founded.
+    awaits_tree: bool,
 }
 
 impl Lasting {
     pub(crate) fn new(member: &Member, principal: &Principal, need: Need) -> Self {
-        Self { replica: member.replica.clone(), principal: principal.clone(), need, rules: 0 }
+        let awaits_tree = need.past_acls().is_some();
+        Self { replica: member.replica.clone(), principal: principal.clone(), need, rules: 0, awaits_tree }
     }
 
-    /// Checks the permission again if the rules have changed.
+    /// Checks the permission again if the rules have changed, or if the need has.
     pub fn check(&mut self) -> Result<(), ServiceError> {
         let now = self.replica.rules();
-        if now.rules != self.rules {
+        let has_widened = self.awaits_tree && now.enforced && has_tree(&self.replica);
+        if now.rules != self.rules || has_widened {
             if now.enforced {
                 self.principal.authorize(&self.replica, std::slice::from_ref(&self.need))?;
             }
             self.rules = now.rules;
+            self.awaits_tree &= !has_widened;
         }
         Ok(())
     }

@@ -36,7 +36,8 @@ pub use self::{
 };
 pub(crate) use self::{
     leases::{allow_renewal, find_attached},
-    needs::everything,
+    needs::{everything, tree_keys},
+    principal::has_tree,
 };
 use crate::{
     errors::{Result, ServiceError},

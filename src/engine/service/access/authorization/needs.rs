@@ -10,13 +10,20 @@ use ringfence_core::{
         EndOf, KeyHistory, LargerThan, Owner, Page, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Stats,
         WholeRange,
     },
-    tree::{Action, Children, Node, ROOT_KEY, TreeOp, key_of},
+    tree::{Action, Children, Node, ROOT_KEY, TreeOp, key_of, path_of},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
+    /// Permission to read these keys. See [`Need::past_acls`].
     Read(Span),
+    /// Permission to write these keys. See [`Need::past_acls`].
     Write(Span),
+    /// Permission to read these keys in a way that gets around no ACL: with ZooKeeper's own calls,
+    /// or by comparing something other than a value.
+    ReadWithinAcls(Span),
+    /// Permission to write these keys with ZooKeeper's own calls.
+    WriteWithinAcls(Span),
     /// Permission to claim all of these lock names.
     Lock(Span),
     /// Permission to see the owners and waiters of these lock names. A caller has it if it has
@@ -55,10 +62,22 @@ impl Need {
         needs.into_iter().flatten()
     }
 
+    /// Returns what this need becomes once ZooKeeper's tree is founded, if it touches the tree.
+    ///
+    /// Only ZooKeeper's calls obey ACLs, and old versions of a key have no ACL to filter by. So any
+    /// other call needs its right on all keys, which no role for ZooKeeper's clients has.
+    pub(super) fn past_acls(&self) -> Option<Self> {
+        match self {
+            Self::Read(keys) if touches_tree(keys) => Some(Self::Read(everything())),
+            Self::Write(keys) if touches_tree(keys) => Some(Self::Write(everything())),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_met(&self, grants: &Grants) -> bool {
         match self {
-            Self::Read(keys) => grants.allow(keys, READ),
-            Self::Write(keys) => grants.allow(keys, WRITE),
+            Self::Read(keys) | Self::ReadWithinAcls(keys) => grants.allow(keys, READ),
+            Self::Write(keys) | Self::WriteWithinAcls(keys) => grants.allow(keys, WRITE),
             Self::Lock(names) => grants.allow(names, LOCK),
             Self::See(names) => grants.allow(names, READ) || grants.allow(names, LOCK),
             // `Principal::authorize` also accepts `Login` from any caller with a name.
@@ -71,8 +90,8 @@ impl Need {
 impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (verb, keys) = match self {
-            Self::Read(keys) => ("read", keys),
-            Self::Write(keys) => ("write", keys),
+            Self::Read(keys) | Self::ReadWithinAcls(keys) => ("read", keys),
+            Self::Write(keys) | Self::WriteWithinAcls(keys) => ("write", keys),
             Self::Lock(names) => ("lock", names),
             Self::See(names) => ("read or lock", names),
             Self::Login => return write!(f, "use sessions without a login"),
@@ -133,10 +152,12 @@ impl Guarded for Command {
 fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
     match action {
         Action::Found | Action::Import(_) => Need::Admin,
-        Action::Check { .. } => Need::Read(node_keys(path)),
-        Action::Create { sequential: true, .. } => Need::Write(Span::Prefix([ROOT_KEY, path].concat().into())),
+        Action::Check { .. } => Need::ReadWithinAcls(node_keys(path)),
+        Action::Create { sequential: true, .. } => {
+            Need::WriteWithinAcls(Span::Prefix([ROOT_KEY, path].concat().into()))
+        }
         Action::Create { .. } | Action::Delete { .. } | Action::SetData { .. } | Action::SetAcl { .. } => {
-            Need::Write(node_keys(path))
+            Need::WriteWithinAcls(node_keys(path))
         }
     }
 }
@@ -147,6 +168,21 @@ fn node_keys(path: &[u8]) -> Span {
     if path == b"/" { keys_below(path) } else { Span::Key(key_of(path)) }
 }
 
+/// The keys of ZooKeeper's root node, and of all other nodes.
+pub(crate) fn tree_keys() -> [Span; 2] {
+    [Span::Key(Bytes::from_static(ROOT_KEY)), keys_below(b"/")]
+}
+
+fn touches_tree(keys: &Span) -> bool {
+    // Nearly all requests name one key, and this spares them the allocations.
+    if let Span::Key(key) = keys {
+        return path_of(key).is_some();
+    }
+    let (start, end) = keys.edges();
+    let is_before = |key: &Bytes, end: &Option<Bytes>| end.as_ref().is_none_or(|end| key < end);
+    tree_keys().iter().map(Span::edges).any(|(from, to)| is_before(&start, &to) && is_before(&from, &end))
+}
+
 fn keys_below(path: &[u8]) -> Span {
     selected(&Select::Children(key_of(path)))
 }
@@ -155,7 +191,8 @@ fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
     for Compare { span, target, .. } in compare {
         needs.push(match target {
             Target::Holds(_) => Need::See(span.clone()),
-            _ => Need::Read(span.clone()),
+            Target::Value(_) => Need::Read(span.clone()),
+            _ => Need::ReadWithinAcls(span.clone()),
         });
     }
     for op in then.iter().chain(otherwise) {
@@ -219,8 +256,8 @@ questions! {
     Page: page => page.range.needs(),
     LargerThan: larger => vec![Need::Read(selected(&larger.select))],
     KeyHistory: history => vec![Need::Read(Span::Key(history.key.clone()))],
-    Node<'_>: Node(path) => vec![Need::Read(node_keys(path))],
-    Children<'_>: Children(path) => vec![Need::Read(keys_below(path))],
+    Node<'_>: Node(path) => vec![Need::ReadWithinAcls(node_keys(path))],
+    Children<'_>: Children(path) => vec![Need::ReadWithinAcls(keys_below(path))],
     EndOf: EndOf(key) => vec![Need::Read(Span::Key(key.clone()))],
     ReadTxn: ReadTxn(txn) => {
         let mut needs = Vec::new();

@@ -3,7 +3,10 @@
 use std::{borrow::Cow, sync::Arc};
 
 use parking_lot::RwLock;
-use ringfence_core::access::{Grants, GrantsOf, UserNamed};
+use ringfence_core::{
+    access::{Grants, GrantsOf, UserNamed},
+    tree::NodeCount,
+};
 use ringfence_replica::Replica;
 
 use super::needs::Need;
@@ -154,9 +157,15 @@ impl Principal {
         let cached_grants = self.cached_grants(replica);
         let is_met =
             |need: &Need| need.is_met(&cached_grants.grants) || (*need == Need::Login && !self.name().is_empty());
-        match needs.iter().find(|need| !is_met(need)) {
-            Some(need) => Err(ServiceError::Forbidden { principal: self.name().to_owned(), what: need.to_string() }),
-            None => Ok(()),
+        let forbidden = |what| Err(ServiceError::Forbidden { principal: self.name().to_owned(), what });
+        if let Some(need) = needs.iter().find(|need| !is_met(need)) {
+            return forbidden(need.to_string());
+        }
+        match needs.iter().find(|need| need.past_acls().is_some_and(|wider| !is_met(&wider))) {
+            Some(need) if has_tree(replica) => {
+                forbidden(format!("{need} past the ACLs of ZooKeeper's nodes, which takes that right on all keys"))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -212,6 +221,11 @@ impl std::fmt::Debug for Principal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Principal").field(&self.name()).finish()
     }
+}
+
+/// Whether ZooKeeper's tree is founded.
+pub(crate) fn has_tree(replica: &Replica) -> bool {
+    replica.read(&NodeCount) != Ok(0)
 }
 
 /// Returns the current time in seconds since 1970.
