@@ -8,6 +8,7 @@ use super::{Principal, has_tree, needs::Need};
 use crate::{errors::ServiceError, member::Member};
 
 /// The permission of a long-running request, which is checked again whenever the rules change.
+/// That check ignores the token's age, or any other user's change would end the request.
 pub struct Lasting {
     replica: Arc<Replica>,
     principal: Principal,
@@ -30,7 +31,7 @@ impl Lasting {
         let has_widened = self.awaits_tree && now.enforced && has_tree(&self.replica);
         if now.rules != self.rules || has_widened {
             if now.enforced {
-                self.principal.authorize(&self.replica, std::slice::from_ref(&self.need))?;
+                self.principal.authorize_despite_expiry(&self.replica, std::slice::from_ref(&self.need))?;
             }
             self.rules = now.rules;
             self.awaits_tree &= !has_widened;

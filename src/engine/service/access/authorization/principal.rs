@@ -123,10 +123,12 @@ impl Principal {
 
     /// Checks the caller's credentials against the locally applied state.
     pub(crate) fn check(&self, replica: &Replica) -> Result<(), ServiceError> {
-        if self.has_expired() {
-            return Err(ServiceError::Unidentified("the token has expired".into()));
-        }
+        self.check_age()?;
         self.check_despite_expiry(replica)
+    }
+
+    fn check_age(&self) -> Result<(), ServiceError> {
+        if self.has_expired() { Err(ServiceError::Unidentified("the token has expired".into())) } else { Ok(()) }
     }
 
     pub(super) fn has_expired(&self) -> bool {
@@ -150,10 +152,16 @@ impl Principal {
 
     /// Checks the caller's credentials and these permissions against the locally applied rules.
     pub(crate) fn authorize(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
+        self.check_age()?;
+        self.authorize_despite_expiry(replica, needs)
+    }
+
+    /// Like [`Principal::authorize`], for a request that began while its token was valid.
+    pub(super) fn authorize_despite_expiry(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
         if self.has_the_machine() {
             return Ok(());
         }
-        self.check(replica)?;
+        self.check_despite_expiry(replica)?;
         let cached_grants = self.cached_grants(replica);
         let is_met =
             |need: &Need| need.is_met(&cached_grants.grants) || (*need == Need::Login && !self.name().is_empty());

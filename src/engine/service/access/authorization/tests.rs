@@ -9,7 +9,7 @@ use ringfence_core::{
 };
 use tokio::time::timeout;
 
-use super::{Guarded, Principal};
+use super::{Guarded, Lasting, Need, Principal};
 use crate::{
     Freshness, ServiceError,
     fake::*,
@@ -156,6 +156,17 @@ async fn watches_and_waits_end_when_the_rules_forbid_them() {
     );
     forbidden(timeout(PATIENCE, waiting).await.unwrap().unwrap());
     assert!(alice.watch(filter, Begin::Next, &mailbox, 2).await.is_err());
+}
+
+#[tokio::test]
+async fn a_change_of_other_rules_leaves_a_request_whose_token_has_expired() {
+    let (cluster, by) = enforcing(vec![rule("a/", "r")]);
+    let expired = Principal::of_issuer("alice", 1, 0, Box::new(|| Ok(())));
+    let mut right = Lasting::new(by("alice").member(), &expired, Need::Read(Span::Prefix("a/".into())));
+    cluster.apply([role("other", Vec::new())]);
+    right.check().unwrap();
+    cluster.apply([role("some", Vec::new())]);
+    forbidden(right.check());
 }
 
 #[tokio::test]
