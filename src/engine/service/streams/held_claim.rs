@@ -235,7 +235,8 @@ impl Hold {
     }
 
     fn still_owns(&self, claim: &ClaimView) -> bool {
-        let found = self.session.service.look(&Owner { name: claim.name.clone(), token: claim.token });
+        // The caller's rights don't matter here: a held lock outlives its login, and a revocation.
+        let found = self.session.service.member().read(&Owner { name: claim.name.clone(), token: claim.token });
         // Assume ownership if this member hasn't applied the claim yet, as can happen on a
         // follower.
         found.is_ok_and(|(answer, header)| answer.owner || header.revision < claim.token)
