@@ -65,6 +65,8 @@ pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
     // Expand escaped line ends (`\n`), which appear when a file is pasted into an environment
     // variable. This is safe, because valid PEM has no backslashes.
     let text = String::from_utf8_lossy(&unmarked).replace("\\r", "").replace("\\n", "\n");
+    // `cat` joins two sections if the first file lacks its last line end.
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
     let around = |letter: char| letter.is_whitespace() || letter == MARK || letter == '"' || letter == '\'';
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(around));
     Ok(lines.fold(String::with_capacity(text.len()), |all, line| all + line + "\n").into_bytes())
@@ -175,5 +177,11 @@ mod tests {
         assert_eq!(two, [&wanted[..], &wanted[..]].concat(), "files that were put together");
         let annotated = [b"friendlyName: M\xfcller\n".as_slice(), clean.as_bytes()].concat();
         assert_eq!(sections(&annotated)[1..], wanted);
+    }
+
+    #[test]
+    fn sections_that_were_joined_without_a_line_end_stay_apart() {
+        let section = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+        assert_eq!(pem(section.repeat(2).as_bytes()), pem(format!("{section}\n{section}").as_bytes()));
     }
 }
