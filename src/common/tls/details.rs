@@ -139,6 +139,12 @@ pub(crate) fn algorithm(contents: &[u8]) -> String {
     usual_name(&Oid::from_der(contents).map_or_else(|_| Oid::new(contents.into()), |(_, identifier)| identifier))
 }
 
+/// Names an elliptic curve's key, given the contents of its AlgorithmIdentifier.
+pub(crate) fn kind_of_curve(contents: &[u8]) -> Option<String> {
+    let (parameters, kind) = Oid::from_der(contents).ok()?;
+    Some(format!("{} {}", usual_name(&kind), usual_name(&Oid::from_der(parameters).ok()?.1)))
+}
+
 /// Names the type of a public key, given the contents of its subjectPublicKeyInfo.
 pub(crate) fn kind_of_key(contents: &[u8]) -> Option<String> {
     let (key, algorithm) = AlgorithmIdentifier::from_der(contents).ok()?;

@@ -7,11 +7,11 @@ use rustls::{
     pki_types::{CertificateDer, TrustAnchor},
 };
 
-use crate::details::{Details, algorithm, date, kind_of_key, name};
+use crate::details::{Details, algorithm, date, kind_of_curve, kind_of_key, name};
 
 /// The part of a message that lists the supported signature algorithms.
-const SIGNATURES: &str =
-    "SHA-256, SHA-384 or SHA-512 by a key of RSA (2048 bits or more), ECDSA P-256 or P-384, or Ed25519 is needed";
+const SIGNATURES: &str = "the CA must sign with SHA-256 or SHA-384 by a key of ECDSA P-256 or P-384, with one of those or SHA-512 by a key of \
+     RSA (2048 bits or more), or with Ed25519";
 /// The shortest RSA key that verifiers accept.
 const RSA_BITS_MIN: u32 = 2048;
 /// Maximum number of CAs that a message lists.
@@ -92,7 +92,8 @@ pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&R
             signature_algorithm_id,
             public_key_algorithm_id,
         } => {
-            let [signature, key] = [signature_algorithm_id, public_key_algorithm_id].map(|id| algorithm(id));
+            let signature = algorithm(signature_algorithm_id);
+            let key = kind_of_curve(public_key_algorithm_id).unwrap_or_else(|| algorithm(public_key_algorithm_id));
             format!("is signed with {signature} by a key of {key}; {SIGNATURES}")
         }
         CertificateError::BadEncoding => "is damaged, or not an X.509 certificate: issue and copy it again".to_owned(),
