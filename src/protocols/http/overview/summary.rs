@@ -103,9 +103,11 @@ fn finding(visible: &Visible, queue: QueueRef<'_>, since_wall_ms: u64) -> Option
     let lock = LockRow::find(visible, queue.name)?;
     let verb = if queue.waiting() == 1 { "waits" } else { "wait" };
     let lease = match visible.session(queue.claims().next()?.session) {
-        Some(session) if visible.renewed_ms_ago(session) < session.ttl_ms / 3 * 2 => ", and its lease is alive",
-        Some(_) => ", and is late in renewing its lease",
-        None => "",
+        Some(session) if visible.renewed_ms_ago(session) >= session.ttl_ms / 3 * 2 => {
+            ", and is late in renewing its lease"
+        }
+        // The lease clock stands still in an outage, so a young lease doesn't prove a live holder.
+        _ => "",
     };
     Some(Finding {
         kind: Kind::Queue,
