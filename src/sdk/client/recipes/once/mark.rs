@@ -197,7 +197,7 @@ impl Once {
         let (None, Some(stem)) = (self.keep, memory::stem(&self.name)) else { return Ok(self.keep) };
         match read(lock, GetOptions::prefix(stem).count_only()).await {
             Ok(keys) => Ok((keys.count > memory::KEYS_MAX).then_some(memory::KEEP_LATER)),
-            Err(error) if error.kind() == "PERMISSION_DENIED" => Ok(None),
+            Err(error) if matches!(error.kind(), "FORBIDDEN" | "PERMISSION_DENIED") => Ok(None),
             Err(error) => Err(error),
         }
     }
