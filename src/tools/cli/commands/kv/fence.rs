@@ -35,8 +35,8 @@ impl Fence {
         match context.client.kv().txn(txn).await {
             Ok(result) if result.succeeded => Ok(result),
             Ok(_) => Err(self.not_held()),
-            Err(error) if self.has_enclosing && error.kind() == "PERMISSION_DENIED" => Err(Failure::from(error)
-                .next("the write also checks the enclosing locks; grant the missing right, or add --unfenced")),
+            Err(error) if self.has_enclosing && error.kind() == "FORBIDDEN" => Err(Failure::from(error)
+                .next("ask an admin for the right; if it is the right to check an enclosing lock, --unfenced writes without that check")),
             Err(error) => Err(error.into()),
         }
     }
