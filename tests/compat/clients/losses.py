@@ -128,9 +128,9 @@ def commands_give_up(stage: Stage) -> None:
             [token] = until(f"`{lock}` has ended", partial(history, members, lock))
             expect_cause(members, lock, token, cause)
 
-    # The work outlasts the loss, because a command that exits leaves its session to expire.
-    work = "trap 'echo told to stop' TERM; echo working; while :; do sleep 1; done"
-    programs = [start(commands[one], one, f"--ttl={TTL_S}s --grace=1h", work) for one in commands]
+    # After TERM, a quarter of this TTL is left to tell the cluster why the command gave up.
+    work = "trap 'echo told to stop; exit' TERM; echo working; while :; do sleep 1; done"
+    programs = [start(commands[one], one, "--ttl=24s --grace=1h", work) for one in commands]
     for program in programs:
         program.until("working")
     owners = {name: owner(members, name) for name in commands}
