@@ -50,7 +50,10 @@ impl Keeper {
         let stored = directory.as_deref().and_then(file::read);
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
         history.incidents.lock().stored = stored;
-        Arc::new(Self { history: history.clone(), directory, folder: OnceLock::new(), writer: Mutex::default() })
+        let keeper = Self { history: history.clone(), directory, folder: OnceLock::new(), writer: Mutex::default() };
+        // A new directory doesn't exist yet.
+        let _ = keeper.folder();
+        Arc::new(keeper)
     }
 
     /// Logs and saves until the server stops.
