@@ -129,6 +129,10 @@ impl Scrubber {
             if flaws.is_empty() {
                 continue;
             }
+            let member_file = disk.identity.member_file.clone();
+            if let Ok(Err(displaced)) = blocking(move || member_file.expect_own()).await {
+                return self.parts.failure.set(displaced.to_string());
+            }
             let evidence = self.report(&flaws).await;
             // The first attempt may fail because it meets further damage.
             let mut pause = POLL_EVERY / 5;

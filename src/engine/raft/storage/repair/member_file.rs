@@ -14,6 +14,7 @@ use crate::{
     codec,
     storage::{
         backends::{Flaw, checking::finding},
+        held::Displaced,
         log_store::record::{seal, unseal},
     },
     types::StoredMembership,
@@ -92,8 +93,22 @@ impl MemberFile {
         self.write(&mut state)
     }
 
+    /// Checks that the disk has no sound file of another member. That shows that an operator has
+    /// copied a directory over this one, even if this member has since written into the copy's log.
+    pub fn expect_own(&self) -> Result<(), Displaced> {
+        let owner = |file: &pb::MemberFile| (file.cluster, file.instance, file.node);
+        let state = self.state.lock();
+        match read(&*self.home).ok().flatten().zip(contents(&state.wanted)) {
+            Some((found, own)) if owner(&found) != owner(own) => {
+                Err(Displaced { path: self.home.paths().member(), what: "another member's file has appeared there" })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Reads the file from the disk, and writes it anew if it is wrong. Returns what was wrong.
     pub fn mend(&self) -> io::Result<Option<Flaw>> {
+        self.expect_own()?;
         let (mut state, path) = (self.state.lock(), self.home.paths().member());
         if !state.is_written {
             return self.write(&mut state).map(|()| None);

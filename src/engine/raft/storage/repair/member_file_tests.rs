@@ -20,6 +20,17 @@ fn only_a_wrong_file_is_mended() {
     assert_eq!(read(&*home).unwrap().unwrap().instance, 7);
 }
 
+#[test]
+fn another_clusters_file_is_not_mended() {
+    let directory = scratch();
+    let home = Held::open(directory.path()).unwrap();
+    let own = accepted(&home);
+    own.expect_own().unwrap();
+    MemberFile::new(home.clone(), &Ok(None)).accept(&pb::Identity { instance: 8, ..Default::default() });
+    assert!(own.expect_own().is_err() && own.mend().is_err());
+    assert_eq!(read(&*home).unwrap().unwrap().instance, 8);
+}
+
 /// An outdated file could hide a quarantine.
 #[test]
 fn a_file_that_cant_be_updated_goes_unless_a_repair_needs_it() {
