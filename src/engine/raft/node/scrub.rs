@@ -137,6 +137,10 @@ impl Scrubber {
             // The first attempt may fail because it meets further damage.
             let mut pause = POLL_EVERY / 5;
             while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
+                // A restart would refuse the log. A quarantined member acknowledges nothing anyway.
+                if log.is_some() && self.parts.participation.shares_state() {
+                    disk.log.withhold();
+                }
                 tracing::warn!(%error, next_try_in = ?pause, "the damaged files can't be written anew yet");
                 self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
                 Runtime::sleep(pause).await;

@@ -196,6 +196,12 @@ impl LogStore {
         self.submit(|done| Job::Rewrite { evidence, done }).await
     }
 
+    /// Stops acknowledging entries and votes until [`Self::rewrite`] succeeds. Does nothing unless
+    /// the log has [damage](Self::damage).
+    pub fn withhold(&self) {
+        self.shared.queue.submit(Job::Withhold);
+    }
+
     /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
     pub async fn close(&self) {
         let (done, synced) = tokio::sync::oneshot::channel();

@@ -53,6 +53,8 @@ pub enum Job {
     /// Writes the log's files anew after this batch, and moves the old ones into the folder
     /// `evidence` in `.damaged`.
     Rewrite { evidence: Option<String>, done: Done },
+    /// Withholds the answers to appends and votes until the damaged log is written anew.
+    Withhold,
 }
 
 /// A caller that waits for a batch to become durable.
@@ -230,6 +232,7 @@ impl Worker {
                 batch.shrinks_within = Some(room);
                 Waiter::Other(done)
             }
+            Job::Withhold => return self.withhold(),
             Job::Rewrite { evidence, done } => return batch.rewrite = Some((evidence, done)),
         };
         batch.waiters.push(waiter);
@@ -264,8 +267,7 @@ impl Worker {
         self.stall.begun();
         let rewritten = self.engine.rewrite(self.removing.end, evidence.as_deref());
         self.stall.ended();
-        let rewritten = rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))?;
-        rewritten.inspect_err(|_| self.withhold())?;
+        rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))??;
         self.index.lock().damage = None;
         self.withheld.take().into_iter().flatten().for_each(|waiter| waiter.answer(&Ok(())));
         Ok(())
