@@ -24,6 +24,7 @@ use ringfence_replica::{Stopping, blocking};
 use rustix::fs::StatVfs;
 use tokio::sync::Notify;
 
+use super::paths::Paths;
 use crate::{DataPlace, failure::is_full, runtime::Runtime};
 
 /// The interval between periodic checks of the free space. Writes can trigger additional checks.
@@ -118,7 +119,14 @@ impl FreeSpace {
         }
         let is_admitted = self.holds_snapshot(bytes);
         self.lend_reserve(false);
-        is_admitted
+        is_admitted && self.fits_in_snapshots(bytes).await
+    }
+
+    /// `snapshots` may be a volume of its own, and a snapshot that fails there stops the member.
+    async fn fits_in_snapshots(&self, bytes: u64) -> bool {
+        let DataPlace::Directory(directory) = &self.place else { return true };
+        let folder = Paths::new(directory).snapshots();
+        !matches!(blocking(move || free_at(&folder)).await, Ok(Ok(free)) if free <= bytes)
     }
 
     /// Lets the next snapshot use most of the reserve, or stops that.
