@@ -22,13 +22,7 @@ export class UntrustedError extends RingfenceError {}
 export class UnknownOutcomeError extends RingfenceError {}
 
 /** The timeout passed while others held the lock. */
-export class WaitTimeoutError extends RingfenceError {
-  /** Programs may also catch the `UnavailableError` of an unanswered read as this class. */
-  static [Symbol.hasInstance](error: unknown): boolean {
-    const isUnanswered = error instanceof UnavailableError && error.code === "timeout";
-    return (this === WaitTimeoutError && isUnanswered) || super[Symbol.hasInstance](error);
-  }
-}
+export class WaitTimeoutError extends RingfenceError {}
 
 /** The lock isn't free, and `timeout: 0` said not to wait. */
 export class LockHeldError extends RingfenceError {}

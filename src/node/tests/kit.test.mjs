@@ -108,8 +108,8 @@ test("a decorator keeps what others put on a method, and takes its name from the
     assert.equal((await value.call({ tenant: "shop" }, 7)).length, 1);
   }));
 
-test("only an unanswered read is both unavailable and a timeout", () => {
-  assert.ok(new UnavailableError("", "timeout") instanceof WaitTimeoutError);
+test("an outage is no timeout of a wait", () => {
+  assert.ok(!(new UnavailableError("", "timeout") instanceof WaitTimeoutError));
   assert.ok(!(new UnavailableError("", "unavailable") instanceof WaitTimeoutError));
 });
 

@@ -31,13 +31,6 @@ class WaitTimeoutError(RingfenceError, TimeoutError):
     """The timeout passed while others held the lock."""
 
 
-class _UnansweredError(UnavailableError, WaitTimeoutError):
-    """A read got no answer in time. Programs may catch that as either class."""
-
-
-_UnansweredError.__name__ = UnavailableError.__name__
-
-
 class LockHeldError(RingfenceError):
     """The lock isn't free, and `timeout=0` said not to wait."""
 
@@ -78,8 +71,6 @@ def _unwrap(outcome: list[Any]) -> Any:
     if failure["class"] == "TypeError":
         raise TypeError(failure["message"])
     kind = _CLASSES.get(failure["class"], RingfenceError)
-    if kind is UnavailableError and failure["code"] == "timeout":
-        kind = _UnansweredError
     error = kind(failure["message"])
     error.code, error.metadata = failure["code"], failure["metadata"]
     raise error

@@ -113,6 +113,6 @@ def test_a_silent_cluster_is_unavailable_and_does_not_block_a_forked_child(pytho
                 raise AssertionError(hasty.kv.get("a"))
             except ringfence.UnavailableError as error:
                 copy = pickle.loads(pickle.dumps(error))
-                assert isinstance(copy, ringfence.WaitTimeoutError) == (error.code == "timeout")
+                assert type(copy) is ringfence.UnavailableError
         """)
     )
