@@ -120,7 +120,7 @@ package_tests() {
 # tests in Node.
 package_sample() {
     local node="test_node.py and not kit and not tracer"
-    local ends="test_cancellation.py or test_stopping.py"
+    local ends="test_blocking_calls.py or test_cancellation.py or test_stopping.py"
     scripts/packages test -k "test_locks.py or test_fenced.py or test_proclaim.py or $ends or ($node)"
 }
 

@@ -11,6 +11,8 @@ from functools import partial
 from typing import Any
 
 from ._base import BaseHold, errors_since, is_cancellation
+from ._blocking_calls import borrow_signal, end_blocking_call, return_signal
+from ._commands import interrupt_with_command, kill_command
 from ._engine import process, uses_greenlets, wait
 from ._interruption import is_safe, on_ignored, on_raised, without_collector
 from ._native import Block, Interrupted
@@ -20,6 +22,8 @@ from .errors import LockLostError, SessionLostError
 
 # Seconds between two attempts to find a thread at a safe place.
 _RETRY_PAUSE = 0.001
+# Seconds between two signals for a thread that has yet to receive its interruption.
+_SIGNAL_PAUSE = 0.01
 # The blocks that can be interrupted now, each with its thread.
 _blocks: dict["Hold", int] = {}
 
@@ -65,6 +69,8 @@ class Hold(BaseHold, Block):
     _takers_mask: set[int] | None = None
     # How many have arrived in the block since its loss, also from other locks.
     _interruptions = 0
+    # Under gevent, the greenlet that is in the block.
+    _greenlet: Any = None
 
     def _take(self) -> bool:
         taker = threading.current_thread()
@@ -99,6 +105,11 @@ class Hold(BaseHold, Block):
     def _ended(self, outcome: list[Any]) -> None:
         if not self._record_end(outcome):
             return
+        if (greenlet := self._greenlet) is not None and not self._is_handing_over():
+            kill_command(greenlet.gr_frame)
+        if not self._interruptions:
+            # A hand-over's interruption may still wait for a blocking call, which a loss must end.
+            self._rearm()
         if not self._try_interrupt():
             process().retry(self._try_interrupt)
         self._start_insisting()
@@ -146,9 +157,25 @@ class Hold(BaseHold, Block):
             return True
         if not is_safe(frame, offset, line) or not is_due():
             return False
-        if sent := self._interrupt_at(sys._current_frames, code, offset):
-            process().wake(thread)
-        return sent
+        arrived = self._interruptions
+        interrupt = partial(self._interrupt_at, sys._current_frames, code, offset)
+        # During a hand-over the lock is still held, so the thread's call may finish.
+        is_urgent = not self._is_handing_over()
+        if not (interrupt_with_command(frame, interrupt) if is_urgent else interrupt()):
+            return False
+        process().wake(thread)
+        if is_urgent and end_blocking_call(thread):
+            with suppress(RuntimeError):  # No thread is left, or Python is shutting down.
+                with_mask(partial(_thread.start_new_thread, self._signal_again, (thread, arrived)))
+        return True
+
+    def _signal_again(self, thread: int, arrived: int) -> None:
+        """A signal that comes just before a system call doesn't end that call."""
+        while True:
+            time.sleep(_SIGNAL_PAUSE)
+            is_pending = self in _blocks and self._interruptions == arrived
+            if not (is_pending and end_blocking_call(thread)):
+                return
 
     def _enter(self) -> int | None:
         """Returns the thread to interrupt."""
@@ -159,8 +186,11 @@ class Hold(BaseHold, Block):
         self._outer = [
             hold for hold, owner in _blocks.copy().items() if owner == thread and not hold._loss
         ]
+        if self._interrupts and uses_greenlets():
+            self._greenlet = sys.modules["greenlet"].getcurrent()
         if not self._interrupts or _shares_thread():
             return None
+        borrow_signal()
         _blocks[self] = thread
         if self._loss:
             self._start_insisting()
@@ -168,7 +198,10 @@ class Hold(BaseHold, Block):
 
     def _leave(self) -> None:
         self._end()
+        self._greenlet = None
         _blocks.pop(self, None)
+        if threading.get_ident() not in _blocks.copy().values():
+            return_signal()
 
     def _exit(self, error: BaseException | None) -> bool:
         self._leave()

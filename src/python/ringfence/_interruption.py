@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 from types import CodeType, FrameType
 
+from ._commands import is_starting_command
 from ._engine import process
 
 # All of their code takes locks, runs under locks, or wakes other threads.
@@ -90,7 +91,7 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     # An exception in a signal handler could prevent an exit.
     if any(code is _handler_code(number) for number in _SIGNALS):
         return False
-    if _is_in_critical_section(frame):
+    if _is_in_critical_section(frame) or is_starting_command(frame):
         return False
     if not _is_in_library(frame):
         return True

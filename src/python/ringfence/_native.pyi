@@ -7,6 +7,8 @@ Outcome: TypeAlias = list[Any]
 
 VERSION: str
 
+def signal_action(number: int) -> int: ...
+
 class Interrupted(BaseException): ...
 
 class Handle:

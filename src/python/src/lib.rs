@@ -7,6 +7,7 @@
 mod block;
 mod calls;
 mod convert;
+mod signals;
 
 use pyo3::prelude::*;
 
@@ -18,6 +19,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<calls::Engine>()?;
     module.add_class::<calls::Mailbox>()?;
     module.add_class::<convert::Handle>()?;
+    module.add_function(wrap_pyfunction!(signals::signal_action, module)?)?;
     module.add("Interrupted", module.py().get_type::<block::Interrupted>())?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))
 }

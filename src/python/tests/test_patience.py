@@ -106,14 +106,19 @@ def test_a_thread_gets_its_time_after_a_blocking_call(client, name, lose, grace,
             until(lambda: repetitions(caplog))
             grace(LONG_TTL)
 
-    with sender, pytest.raises(LockLostError), client.lock(name, ttl=LONG_TTL) as lock:
-        helper = pool.submit(lose_during_the_call)
-        with suppress(Interrupted):
-            sender.send(bytes(1 << 24))  # Blocks until the receiver closes.
-            forever()
-        time.sleep(2 * CLEAN_UP)
-        cleaned.append(True)
-    helper.result()
+    def work():
+        with sender, pytest.raises(LockLostError), lock:
+            with suppress(Interrupted):
+                sender.send(bytes(1 << 24))  # Blocks until the receiver closes.
+                forever()
+            time.sleep(2 * CLEAN_UP)
+            cleaned.append(True)
+
+    lock = client.lock(name, ttl=LONG_TTL)
+    # In the main thread, the loss would end the call.
+    worker = pool.submit(work)
+    lose_during_the_call()
+    worker.result()
     assert cleaned
 
 
