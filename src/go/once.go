@@ -5,21 +5,31 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"regexp"
 	"time"
 
 	pb "ringfence/ringfencepb"
 )
 
 const (
-	// A week covers machines that start a job days late.
-	defaultKeep = 7 * 24 * time.Hour
-	// The cluster's limit for a session's description.
-	ownerBytesMax = 256
+	// A run stays for ever if at most this many keys begin with its stem, its own claim included.
+	stemKeysMax = 1000
+	// Later runs last a week, which covers machines that start a job days late.
+	keepLater = 7 * 24 * time.Hour
+	// A frequent job has thousands of keepers, so their description is short.
+	keeperOwner = "once"
 )
 
+// Such a number is taken for a year or a time.
+var longNumber = regexp.MustCompile(`[0-9]{4}`)
+
 // WithKeep sets how long the cluster remembers a run of [Client.Once], from its start: at least
-// 500 ms, by default 7 days. A caller that arrives later repeats the job.
+// 500 ms. A caller that arrives later repeats the job.
+//
+// By default, the cluster remembers a job's first 1000 runs for ever, and later ones for 7 days. A
+// job's runs are the keys that share the name through the first digit of its first number of four
+// or more digits, such as "nightly/2". A run stays for ever if its name has no such number, or if
+// the caller may not read those keys.
 func WithKeep(keep time.Duration) LockOption { return func(c *claim) { c.keep = &keep } }
 
 // WithSkipIfBusy makes [Client.Once] return false instead of waiting for another caller. In an
@@ -31,15 +41,12 @@ func WithSkipIfBusy() LockOption { return func(c *claim) { c.skipsIfBusy = true 
 // through any outage. It returns true if this call has run the job and recorded its success.
 //
 // The next caller repeats a job that fails or panics, or whose context ends before it returns. The
-// errors are those of [Client.WithLock]. A call that has waited for longer than [WithKeep] returns
-// [context.DeadlineExceeded], because the cluster may have forgotten a success.
+// errors are those of [Client.WithLock]. A call that has waited for longer than its run is kept
+// returns [context.DeadlineExceeded], because the cluster may have forgotten a success.
 func (c *Client) Once(ctx context.Context, name string, job func(context.Context, *Lock) error, options ...LockOption) (ran bool, err error) {
 	wanted := c.newClaim(name, options)
-	run := onceRun{client: c, mark: []byte(name + "~once"), keep: defaultKeep, called: time.Now()}
-	if wanted.keep != nil {
-		run.keep = *wanted.keep
-		wanted.keep = nil
-	}
+	run := onceRun{client: c, mark: []byte(name + "~once"), wantedKeep: wanted.keep, called: time.Now()}
+	wanted.keep = nil
 	wanted.isScoped = true
 	wanted.onlyIfFree = wanted.skipsIfBusy
 	wanted.skipsIfBusy = false
@@ -50,8 +57,8 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 		return false, invalid("the job is nil")
 	case wanted.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE:
 		return false, invalid("one caller runs the job, so Once takes neither WithShared nor WithPermits")
-	case checkTTL(run.keep) != nil:
-		return false, invalid("the time to keep a run must be at least 500ms, not %v", run.keep)
+	case run.wantedKeep != nil && checkTTL(*run.wantedKeep) != nil:
+		return false, invalid("the time to keep a run must be at least 500ms, not %v", *run.wantedKeep)
 	}
 	// A finished run needs no lock. After an outage, begin reads the mark again.
 	waiting, cancel := wanted.limitWait(ctx)
@@ -92,9 +99,12 @@ func (c *claim) limitWait(ctx context.Context) (context.Context, context.CancelF
 type onceRun struct {
 	client *Client
 	mark   []byte
-	keep   time.Duration
 	called time.Time
-	// The mark expires with this session, which nobody renews after the run.
+	// The option [WithKeep], if the caller has given it.
+	wantedKeep *time.Duration
+	// How long the cluster is to remember the run; 0 means for ever.
+	keep time.Duration
+	// Unless it stays for ever, the mark expires with this session, which nobody renews after the run.
 	keeper                      *session
 	hasBegun, mayBeDone, isDone bool
 }
@@ -130,10 +140,13 @@ func (r *onceRun) begin(ctx context.Context, lock *Lock) error {
 	var seen *uint64
 	for {
 		revision, err := r.read(ctx, lock.KV())
+		if err == nil && !r.isDone && seen == nil {
+			r.keep, err = r.timeToKeep(ctx, lock)
+		}
 		switch {
 		case err != nil || r.isDone:
 			return err
-		case revision == 0 && max(time.Since(r.called), time.Since(r.called.Round(0))) >= r.keep:
+		case revision == 0 && r.keep > 0 && max(time.Since(r.called), time.Since(r.called.Round(0))) >= r.keep:
 			return fmt.Errorf("ringfence: the call for %q is older than the time to keep its run: %w", lock.Name(), context.DeadlineExceeded)
 		case seen != nil && *seen == revision:
 			// The mark is unchanged, so the comparison of the token has failed.
@@ -151,6 +164,27 @@ func (r *onceRun) begin(ctx context.Context, lock *Lock) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// timeToKeep returns 0 for a run that stays for ever. A job's first runs do, so that a rare job
+// never runs twice. Later ones expire, so that a frequent job doesn't fill the state.
+func (r *onceRun) timeToKeep(ctx context.Context, lock *Lock) (time.Duration, error) {
+	if r.wantedKeep != nil {
+		return *r.wantedKeep, nil
+	}
+	number := longNumber.FindStringIndex(lock.Name())
+	if number == nil {
+		return 0, nil
+	}
+	stem := lock.Name()[:number[0]+1]
+	keys, err := lock.KV().read(ctx, &pb.RangeRequest{Key: []byte(stem), Prefix: true, CountOnly: true})
+	switch {
+	case err != nil && refusal(err).Reason != "FORBIDDEN":
+		return 0, err
+	case err != nil || keys.Count <= stemKeysMax:
+		return 0, nil
+	}
+	return keepLater, nil
 }
 
 // finish records the success while the lease lasts. After a stop it has the client's timeout.
@@ -175,21 +209,30 @@ func (r *onceRun) finish(caller context.Context, lock *Lock) error {
 }
 
 // write sets the mark if the lock is held and the conditions hold. The request is safe to repeat.
-// It has no request id, so a missing session is always the keeper.
+// It has no request id, so a missing session is always the one that the mark is bound to.
 func (r *onceRun) write(ctx context.Context, lock *Lock, state string, conditions ...*pb.Compare) (bool, error) {
 	holds := &pb.Compare{Key: []byte(lock.Name()), Target: &pb.Compare_Holds{Holds: lock.Token()}}
 	request := &pb.TxnRequest{Compare: append(conditions, holds), Then: putOp(string(r.mark), []byte(state+" "+r.client.owner))}
-	owner := "remembers the run " + lock.Name()
-	owner = strings.ToValidUTF8(owner[:min(len(owner), ownerBytesMax)], "")
+	var reply pb.TxnResponse
+	if r.keep == 0 {
+		// Until the success, the mark ends with the lock, so a failed run leaves nothing.
+		if state != "done" {
+			request.Then[0].GetPut().SessionId = lock.claim.session.id
+		}
+		err := r.client.call(ctx, pb.Kv_Txn_FullMethodName, request, &reply)
+		if isSessionGone(err) {
+			return false, nil
+		}
+		return err == nil && reply.Succeeded, err
+	}
 	for isRetry := false; ; isRetry = true {
 		var err error
 		if r.keeper == nil {
-			if r.keeper, err = r.client.openSession(ctx, r.keep, owner); err != nil {
+			if r.keeper, err = r.client.openSession(ctx, r.keep, keeperOwner); err != nil {
 				return false, err
 			}
 		}
 		request.Then[0].GetPut().SessionId = r.keeper.id
-		var reply pb.TxnResponse
 		if err = r.client.call(ctx, pb.Kv_Txn_FullMethodName, request, &reply); isRetry || !isSessionGone(err) {
 			return err == nil && reply.Succeeded, err
 		}

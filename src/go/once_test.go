@@ -52,7 +52,7 @@ func TestASuccessOutlivesItsClientAndTheFirstSessionOfItsMark(t *testing.T) {
 		must(pb.NewSessionClient(client.Conn()).Close(ctx, &pb.SessionCloseRequest{SessionId: mark.SessionId}))
 		server.Outage(func() {})
 		return nil
-	}, long)), true)
+	}, long, ringfence.WithKeep(time.Hour))), true)
 	is(t, client.Close(), nil)
 	equal(t, must(server.Client().Once(ctx, name, succeed, long)), false)
 }

@@ -90,7 +90,10 @@ export interface WhileLeadingOptions extends LeadOptions {
 }
 
 export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
-  /** Milliseconds for which the cluster remembers the run. Default: 7 days. */
+  /**
+   * Milliseconds for which the cluster remembers the run. By default, it remembers a job's first
+   * 1000 runs for ever, and later ones for 7 days.
+   */
   keep?: number;
   /** Returns false instead of waiting for another caller that runs the job. */
   skipIfBusy?: boolean;

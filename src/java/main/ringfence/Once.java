@@ -7,12 +7,11 @@ import ringfence.RingfenceException.Kind;
 
 /** Describes a job that must succeed once on any machine of a fleet. It is immutable. */
 public final class Once {
-  /** A week covers machines that start a job days late. */
-  static final Duration KEEP = Duration.ofDays(7);
-
   private final Ringfence client;
   private final String name;
   private final LockRequest request;
+
+  /** Null if the caller has set no time. */
   private final Duration keep;
 
   /** The limit of the wait, or null if the caller skips a job that another caller runs. */
@@ -42,8 +41,13 @@ public final class Once {
   }
 
   /**
-   * Sets how long the cluster remembers the run, from its start: at least 500 ms, by default 7
-   * days. A caller that arrives later repeats the job.
+   * Sets how long the cluster remembers the run, from its start: at least 500 ms. A caller that
+   * arrives later repeats the job.
+   *
+   * <p>By default, the cluster remembers a job's first 1000 runs for ever, and later ones for 7
+   * days. A job's runs are the keys that share the name through the first digit of its first number
+   * of four or more digits, such as {@code nightly/2}. A run stays for ever if its name has no such
+   * number, or if the caller may not read those keys.
    */
   public Once withKeep(Duration time) {
     Settings.require(
@@ -75,7 +79,7 @@ public final class Once {
    *     skipped
    * @throws LockLostException if the lock was lost before the cluster confirmed the success
    * @throws RingfenceException with the reason {@code LOCK_HELD} at the limit of {@link #withWait}.
-   *     {@code UNAVAILABLE} if the call has waited for longer than {@link #withKeep}, because the
+   *     {@code UNAVAILABLE} if the call has waited for longer than its run is kept, because the
    *     cluster may have forgotten a success
    */
   public <E extends Exception> boolean run(Work<E> job) throws E, InterruptedException {

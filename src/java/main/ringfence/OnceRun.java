@@ -3,6 +3,7 @@ package ringfence;
 import com.google.protobuf.ByteString;
 import java.time.Duration;
 import java.util.List;
+import java.util.regex.Pattern;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.KvOuterClass.Compare;
 import ringfence.v1.KvOuterClass.PutRequest;
@@ -16,8 +17,17 @@ import ringfence.v1.KvOuterClass.TxnRequest;
  * refuses a run before it begins.
  */
 final class OnceRun {
-  /** The cluster's limit for a session's description. */
-  private static final int OWNER_BYTES_MAX = 256;
+  /** A run stays for ever if at most this many keys begin with its stem, its claim included. */
+  private static final int STEM_KEYS_MAX = 1000;
+
+  /** Later runs last a week, which covers machines that start a job days late. */
+  private static final Duration KEEP_LATER = Duration.ofDays(7);
+
+  /** Such a number is taken for a year or a time. */
+  private static final Pattern LONG_NUMBER = Pattern.compile("[0-9]{4}");
+
+  /** A frequent job has thousands of keepers, so their description is short. */
+  private static final String KEEPER_OWNER = "once";
 
   /** The read before the wait only saves a lock, so it gives up soon. */
   private static final Duration PEEK = Duration.ofSeconds(2);
@@ -28,18 +38,23 @@ final class OnceRun {
   private final Ringfence client;
   private final String name;
   private final ByteString mark;
-  private final Duration keep;
   private final Session.Moment called = Session.Moment.now();
 
-  /** The mark expires with this session, which nobody renews after the run. */
+  /** Null if the caller has set no time. */
+  private final Duration wantedKeep;
+
+  /** Null if the run stays for ever. */
+  private Duration keep;
+
+  /** Any other mark expires with this session, which nobody renews after the run. */
   private Session keeper;
 
   private boolean mayBeDone;
 
-  OnceRun(Ringfence client, String name, Duration keep) {
+  OnceRun(Ringfence client, String name, Duration wantedKeep) {
     this.client = client;
     this.name = name;
-    this.keep = keep;
+    this.wantedKeep = wantedKeep;
     mark = Kv.bytes(name + "~once", "name");
   }
 
@@ -87,7 +102,11 @@ final class OnceRun {
     Limit lease = Limit.until(lock.session.ending);
     long seen = -1;
     for (long revision = read(lease); !isDone; revision = read(lease)) {
-      if (revision == 0 && Duration.ofNanos(called.nanosAgo()).compareTo(keep) >= 0) {
+      if (seen < 0) {
+        keep = timeToKeep(lease);
+      }
+      boolean isOld = keep != null && Duration.ofNanos(called.nanosAgo()).compareTo(keep) >= 0;
+      if (revision == 0 && isOld) {
         throw new RingfenceException(
             Kind.UNAVAILABLE, "the call for \"" + name + "\" is older than the time to keep it");
       }
@@ -102,6 +121,28 @@ final class OnceRun {
       if (write(lock, lease, "running", unchanged)) {
         return;
       }
+    }
+  }
+
+  /**
+   * Returns null for a run that stays for ever. A job's first runs do, so that a rare job never
+   * runs twice. Later ones expire, so that a frequent job doesn't fill the state.
+   */
+  private Duration timeToKeep(Limit limit) throws InterruptedException {
+    var number = LONG_NUMBER.matcher(name);
+    if (wantedKeep != null || !number.find()) {
+      return wantedKeep;
+    }
+    var stem = Kv.bytes(name.substring(0, number.start() + 1), "name");
+    var count = RangeRequest.newBuilder().setKey(stem).setPrefix(true).setCountOnly(true).build();
+    try {
+      long keys = client.calls.call(limit, Rpc.RANGE, count).getCount();
+      return keys > STEM_KEYS_MAX ? KEEP_LATER : null;
+    } catch (RingfenceException error) {
+      if (!error.reason().equals("FORBIDDEN")) {
+        throw error;
+      }
+      return null;
     }
   }
 
@@ -127,16 +168,22 @@ final class OnceRun {
 
   /**
    * Sets the mark if the lock is held and the conditions hold. The request is safe to repeat. It
-   * has no request id, so a missing session is always the keeper.
+   * has no request id, so a missing session is always the one that the mark is bound to.
    */
   private boolean write(Lock lock, Limit limit, String state, Compare... conditions)
       throws InterruptedException {
     var value = ByteString.copyFromUtf8(state + " " + client.sessions.owner);
     for (boolean isRetry = false; ; isRetry = true) {
-      if (keeper == null) {
-        keeper = client.sessions.open(keep, describeKeeper(), limit);
+      var put = PutRequest.newBuilder().setKey(mark).setValue(value);
+      if (keep != null) {
+        if (keeper == null) {
+          keeper = client.sessions.open(keep, KEEPER_OWNER, limit);
+        }
+        put.setSessionId(keeper.id);
+      } else if (!state.equals("done")) {
+        // Until the success, the mark ends with the lock, so a failed run leaves nothing.
+        put.setSessionId(lock.session.id);
       }
-      var put = PutRequest.newBuilder().setKey(mark).setValue(value).setSessionId(keeper.id);
       var txn =
           TxnRequest.newBuilder()
               .addCompare(Compare.newBuilder().setKey(lock.claim.getName()).setHolds(lock.token()))
@@ -148,17 +195,12 @@ final class OnceRun {
         if (isRetry || !error.isSessionGone()) {
           throw error;
         }
+        if (keep == null) {
+          return false;
+        }
         dropKeeper();
       }
     }
-  }
-
-  private String describeKeeper() {
-    var text = ByteString.copyFromUtf8("remembers the run " + name);
-    while (text.size() > OWNER_BYTES_MAX || !text.isValidUtf8()) {
-      text = text.substring(0, text.size() - 1);
-    }
-    return text.toStringUtf8();
   }
 
   /** Deletes the mark, unless it may record a success. */

@@ -105,7 +105,7 @@ public final class Ringfence implements AutoCloseable {
 
   /** Describes one run of a job. Each run needs its own name, such as "nightly/2026-03-01". */
   public Once once(String name) {
-    return new Once(this, name, lock(name), Once.KEEP, Limit.FOREVER);
+    return new Once(this, name, lock(name), null, Limit.FOREVER);
   }
 
   /** Describes a watch of the keys with a prefix. */

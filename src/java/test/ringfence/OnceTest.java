@@ -83,7 +83,7 @@ class OnceTest {
           client.sessions.close(mark.getSessionId()).get();
           server.restart();
         };
-    assertTrue(client.once(name).withTtl(LONG).run(job));
+    assertTrue(client.once(name).withTtl(LONG).withKeep(LONG).run(job));
     client.close();
     assertFalse(server.client().once(name).run(lock -> fail()));
   }

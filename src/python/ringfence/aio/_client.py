@@ -261,8 +261,9 @@ class Client(BaseClient):
         """Runs `job` under the lock `name`. Returns False if that run has already succeeded.
 
         The job gets the lock if it requires an argument. If it fails, the next caller repeats it.
-        The cluster remembers a run for `keep`, 7 days by default. With `skip_if_busy`, the call
-        also returns False if another caller runs the job now.
+        The cluster remembers a run for `keep`. By default, it remembers a job's first 1000 runs for
+        ever, and later ones for 7 days. With `skip_if_busy`, the call also returns False if another
+        caller runs the job now.
         """
         options = dict(name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner)
         options |= dict(max_hold=max_hold, max_idle=max_idle)
