@@ -28,8 +28,7 @@ debug = false
 DATABASES = ("postgres", "mysql")
 
 
-@functools.cache
-def build() -> dict[str, Path]:
+def create_project() -> None:
     sources = PROJECT / "src/bin"
     shutil.rmtree(sources, ignore_errors=True)
     page = save_examples("rust", sources)
@@ -37,12 +36,22 @@ def build() -> dict[str, Path]:
     (sources / "readme.rs").write_text(readme.split("```rust,no_run\n")[1].split("```")[0])
     (PROJECT / "Cargo.toml").write_text(MANIFEST)
     adds = "\n".join(re.findall(r"^\$ (.*)", page, re.MULTILINE))
-    variables = os.environ | {"CLONE": str(ROOT), "CARGO_TARGET_DIR": str(PROJECT / "target")}
+    variables = os.environ | {"CLONE": str(ROOT)}
     output("sh", "-ec", adds.replace("../ringfence", '"$CLONE"'), cwd=PROJECT, env=variables)
     # With the workspace's versions, few new releases of other crates can change the result.
     shutil.copy(ROOT / "Cargo.lock", PROJECT)
-    output("cargo", "build", cwd=PROJECT, env=variables)
-    return {source.stem: PROJECT / "target/debug" / source.stem for source in sources.iterdir()}
+
+
+def cargo_build(*options: str) -> None:
+    output("cargo", "build", f"--target-dir={PROJECT}/target", *options, cwd=PROJECT)
+
+
+@functools.cache
+def build() -> dict[str, Path]:
+    create_project()
+    cargo_build()
+    names = [source.stem for source in (PROJECT / "src/bin").iterdir()]
+    return {name: PROJECT / "target/debug" / name for name in names}
 
 
 def examples(stage: Stage) -> None:
