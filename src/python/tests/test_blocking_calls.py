@@ -54,20 +54,6 @@ def lose_in(cluster, client, name, pool):
     return lose_in
 
 
-@pytest.fixture
-def handle():
-    """Installs a handler for one test, and returns the list of its calls."""
-    calls = []
-    with ExitStack() as stack:
-
-        def handle(number):
-            before = signal.signal(number, lambda *_: calls.append(number))
-            stack.callback(signal.signal, number, before)
-            return calls
-
-        yield handle
-
-
 @pytest.mark.parametrize("call", [lambda: time.sleep(LONG_TTL), receive, queue.Queue().get])
 def test_a_loss_ends_a_blocking_call_of_the_main_thread(lose_in, call):
     lose_in(call)
@@ -152,13 +138,23 @@ def test_a_hand_over_lets_a_command_run_until_the_loss(cluster, client, name, po
     helper.result()
 
 
-def test_the_programs_handler_is_neither_replaced_nor_called(client, name, lose_in, handle):
-    calls = handle(signal.SIGURG)
-    with client.lock(name, ttl=LONG_TTL):
-        signal.raise_signal(signal.SIGURG)
-    lose_in(lambda: time.sleep(LONG_TTL))
-    signal.raise_signal(signal.SIGURG)
-    assert calls == [signal.SIGURG] * 2
+def test_the_programs_handler_is_neither_replaced_nor_called(cluster, name, python):
+    # pytest has imported readline, which handles the second candidate.
+    program = python(f"""
+        import ringfence, signal, time
+        calls = []
+        signal.signal(signal.SIGURG, lambda *_: calls.append(True))
+        try:
+            with ringfence.Client().lock(name, ttl={LONG_TTL}) as lock:
+                signal.raise_signal(signal.SIGURG)
+                print("token", lock.token)
+                time.sleep({LONG_TTL})
+        except ringfence.LockLostError:
+            signal.raise_signal(signal.SIGURG)
+        assert len(calls) == 2
+    """)
+    revoke(cluster, name, program.until("token"))
+    succeeds(program)
 
 
 def test_a_handler_from_inside_the_block_stays(client, name):
