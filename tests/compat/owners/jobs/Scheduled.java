@@ -6,7 +6,7 @@ import jobs.Steps;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 
-/** Calls the manual's provider as {@code SchedulerLock} does. Its argument is "owner" or "rival". */
+/** Calls the manual's provider as ShedLock does. Its argument is "owner" or "rival". */
 public final class Scheduled {
   private Scheduled() {}
 
