@@ -22,8 +22,8 @@ use crate::owners;
 /// The permissions of a new file, before the umask.
 const SHARED: Mode = Mode::from_bits_truncate(0o666);
 
-/// An open folder. Whatever it creates goes to [its owner](owners). Its calls block, and only those
-/// that say so make a change durable.
+/// An open folder. It gives new files to [its owner](owners). Its calls block, and only those that
+/// say so make a change durable.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,

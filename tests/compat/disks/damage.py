@@ -62,7 +62,7 @@ HARMS_IN_ALL_LAYOUTS = [
     ("marker", "deletion", "anywhere"),
     ("all-snapshots", "flip", "anywhere"),
 ]
-# These have the three ways in which a file moves: within a mount, across mounts, and across volumes.
+# In these, files move within a mount, across mounts, and across volumes.
 LAYOUTS_WITH_STEPS = (PLAIN, "snapshots-bind", "log-volume")
 # Each case reads all keys, so an old cluster makes the cases slow.
 CASES_PER_CLUSTER = 30

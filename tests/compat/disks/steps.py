@@ -46,7 +46,10 @@ def rewrite_until_killed(trial: DamageTrial, strace: list[str], random: Random) 
             until("strace has attached", lambda: trial.has_exited(VICTIM) or are_traced(threads))
             harm_log(trial, random)
             is_mended = "has written its damaged files anew"
-            until("the rewrite ends", lambda: trial.has_exited(VICTIM) or is_mended in trial.messages())
+            until(
+                "the rewrite ends",
+                lambda: trial.has_exited(VICTIM) or is_mended in trial.messages(),
+            )
         finally:
             tracer.send_signal(signal.SIGTERM)
 

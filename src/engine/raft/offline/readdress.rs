@@ -18,7 +18,8 @@ use crate::{
     storage::{
         backends::{
             LogEngine, Mark, Write,
-            disk::{ATOMIC_RECORD_BYTES, Candidate, DiskEngine},
+            candidate::Candidate,
+            disk::{ATOMIC_RECORD_BYTES, DiskEngine},
             layout,
         },
         disk::{self, directory, examination::expect_own, verdict},

@@ -16,27 +16,10 @@ use parking_lot::Mutex;
 use ringfence_machine::folder::Folder;
 
 use super::{
-    backends::layout,
-    paths::{EVIDENCE, LOG, LOG_COPY, Paths, SNAPSHOTS},
+    displaced::Displaced,
+    paths::{EVIDENCE, LOG, LOG_COPY, Paths, SNAPSHOTS, is_half_swapped},
 };
 use crate::{StartError, errors::start_error, failure::is_gone};
-
-/// A path no longer leads to the member's own data.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{path}: {what} while this member ran. The member has changed nothing there. Start it again once the right data \
-     is in place", path = .path.display()
-)]
-pub struct Displaced {
-    pub path: PathBuf,
-    pub what: &'static str,
-}
-
-impl From<Displaced> for io::Error {
-    fn from(displaced: Displaced) -> Self {
-        Self::other(displaced)
-    }
-}
 
 const ANOTHER: &str = "another folder has appeared there";
 pub const GONE: &str = "it was deleted or moved";
@@ -64,7 +47,7 @@ impl Held {
         let paths = Paths::new(directory);
         let at = |error| start_error(directory, error);
         let root = Folder::open(directory).map_err(at)?;
-        if layout::is_half_swapped(&paths).map_err(at)? {
+        if is_half_swapped(|name| root.has(name)).map_err(at)? {
             root.sync().and_then(|()| root.rename(LOG_COPY, LOG)).and_then(|()| root.sync()).map_err(at)?;
         }
         let (log, snapshots) = (Part::open(&root, LOG)?, Part::open(&root, SNAPSHOTS)?);

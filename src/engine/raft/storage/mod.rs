@@ -3,6 +3,7 @@
 pub mod backends;
 pub mod disk;
 pub mod disk_records;
+pub mod displaced;
 pub mod evidence;
 pub mod free_space;
 pub mod growth;

@@ -1,6 +1,9 @@
 //! Names the files of a data directory.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// The file that a process locks while it uses the directory.
 pub const LOCK: &str = "lock";
@@ -32,6 +35,12 @@ pub const SNAP_PREFIX: &str = "snap.";
 /// Whether sled has made this name in a database's folder. A volume may have other files there.
 pub fn is_of_database(name: &str) -> bool {
     [DB, CONF, BLOBS].contains(&name) || name.starts_with(SNAP_PREFIX)
+}
+
+/// Whether a release up to 0.8 has ended between the two renames with which it replaced the log.
+/// `has` looks a name up in the data directory.
+pub fn is_half_swapped(has: impl Fn(&str) -> io::Result<bool>) -> io::Result<bool> {
+    Ok(!has(LOG)? && has(LOG_REPLACED)? && has(LOG_COPY)?)
 }
 
 /// The paths of one data directory.

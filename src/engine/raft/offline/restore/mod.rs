@@ -31,7 +31,7 @@ use crate::{
     StartError,
     membership::restored::{self, FirstDisk},
     storage::{
-        backends::disk::Candidate,
+        backends::candidate::Candidate,
         disk::{self, directory},
         held::Held,
         paths::{LOCK, RESTORING},

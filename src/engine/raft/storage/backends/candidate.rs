@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io,
+    path::Path,
     sync::Arc,
 };
 
@@ -10,7 +11,7 @@ use ringfence_machine::folder::Folder;
 
 use super::{
     Flaw, ReadLog,
-    disk::DiskEngine,
+    disk::{DiskEngine, hold_around},
     layout,
     recovery::{self, Recovered},
     replacement,
@@ -107,5 +108,13 @@ impl Candidate {
             }
         }
         DiskEngine::of(held, recovered.database)
+    }
+}
+
+impl DiskEngine {
+    /// Opens or creates the log at `path`, which is `log` in a data directory, and accepts it
+    /// without a look at the directory's other files. Fails like [`Candidate::open`].
+    pub fn open(path: &Path) -> io::Result<Self> {
+        Candidate::open(&hold_around(path)?)?.accept()
     }
 }

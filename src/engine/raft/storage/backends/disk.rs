@@ -28,7 +28,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_machine::folder::Folder;
 
-pub use super::candidate::Candidate;
 use super::{
     Flaw, LogEngine, Mark, ReadLog, Write,
     checking::{Durable, Opened},
@@ -40,8 +39,9 @@ use super::{
 };
 use crate::failure::is_gone;
 use crate::storage::{
+    displaced::Displaced,
     evidence,
-    held::{Displaced, GONE, Held},
+    held::{GONE, Held},
     pace::Pace,
     paths::{LOG, LOG_COPY, LOG_REPLACED, MARKER, Paths, TAIL, is_of_database},
 };
@@ -62,7 +62,7 @@ pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
     recovery::create(&*hold_around(path)?.make_log()?, segment_bytes)
 }
 
-fn hold_around(log: &Path) -> io::Result<Arc<Held>> {
+pub(super) fn hold_around(log: &Path) -> io::Result<Arc<Held>> {
     Held::open(log.parent().unwrap_or(log)).map_err(io::Error::other)
 }
 
@@ -120,12 +120,6 @@ impl Log {
 }
 
 impl DiskEngine {
-    /// Opens or creates the log at `path`, which is `log` in a data directory, and accepts it
-    /// without a look at the directory's other files. Fails like [`Candidate::open`].
-    pub fn open(path: &Path) -> io::Result<Self> {
-        Candidate::open(&hold_around(path)?)?.accept()
-    }
-
     /// Takes a durable database that is in the log's place.
     pub(super) fn of(held: Arc<Held>, database: Database) -> io::Result<Self> {
         let log = Mutex::new(Log::of(&held, database)?);

@@ -14,7 +14,7 @@ use super::{Flaw, sync_marker::Marked, tail};
 use crate::{
     failure::is_gone,
     storage::{
-        paths::{CONF, DatabasePaths, LOG, LOG_COPY, LOG_REPLACED, Paths, READY, SNAP_PREFIX, is_of_database},
+        paths::{CONF, DatabasePaths, LOG_COPY, Paths, READY, SNAP_PREFIX, is_half_swapped, is_of_database},
         snapshots::files::reload,
     },
 };
@@ -33,16 +33,10 @@ pub fn exists(file: &Path) -> io::Result<bool> {
     Ok(look_up(file)?.is_some())
 }
 
-/// Whether a release up to 0.8 has ended between the two renames with which it replaced the log.
-pub fn is_half_swapped(paths: &Paths) -> io::Result<bool> {
-    let has = |name| exists(&paths.directory.join(name));
-    Ok(!has(LOG)? && has(LOG_REPLACED)? && has(LOG_COPY)?)
-}
-
 /// Returns the database that holds the log, wherever an interrupted
 /// [replacement](super::replacement) has left its files.
 pub fn current(paths: &Paths) -> io::Result<DatabasePaths> {
-    if is_half_swapped(paths)? {
+    if is_half_swapped(|name| exists(&paths.directory.join(name)))? {
         return Ok(DatabasePaths::at(paths.directory.join(LOG_COPY)));
     }
     let folder = paths.log().folder;

@@ -12,11 +12,11 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{held::Displaced, pace::Pace};
+use super::{displaced::Displaced, pace::Pace};
 use crate::failure::{is_disks_fault, is_gone};
 
 mod budget;
-mod candidate;
+pub mod candidate;
 pub(crate) mod checking;
 mod chunks;
 mod delayed_sync;

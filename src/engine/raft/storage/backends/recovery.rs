@@ -24,7 +24,7 @@ use super::{
     reader::replay::Replay,
     replacement,
     rules::{Rule, kept},
-    sled::{self, Database, SEGMENT_BYTES, segment_bytes},
+    sled::{Database, SEGMENT_BYTES, create as create_database, segment_bytes},
     sync_marker::{self, Marked},
     tail::Tail,
 };
@@ -98,7 +98,7 @@ pub fn in_place(held: &Held) -> io::Result<Recovered> {
 
 /// Gives an empty folder `log` its first database.
 pub(super) fn create(log: &Folder, segment_bytes: usize) -> io::Result<()> {
-    sled::create(replacement::begin(log)?.path(), segment_bytes)?;
+    create_database(replacement::begin(log)?.path(), segment_bytes)?;
     replacement::commit(log)?;
     replacement::finish(log)
 }

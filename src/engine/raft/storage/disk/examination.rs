@@ -17,7 +17,7 @@ use crate::{
     MemoryDisk, NodeSettings, StartError,
     errors::start_error,
     storage::{
-        backends::{Flaw, LogEngine, Mark, ReadLog, disk::Candidate, layout, memory::Handle},
+        backends::{Flaw, LogEngine, Mark, ReadLog, candidate::Candidate, layout, memory::Handle},
         held::Held,
         log_store::scan::{self, Scan},
         paths::Paths,

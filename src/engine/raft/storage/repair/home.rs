@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ringfence_machine::folder::{Folder, unless_missing};
 
 use crate::storage::{
-    backends::{LogEngine, Mark, disk::Candidate, reader::salvage::Salvaged, replacement},
+    backends::{LogEngine, Mark, candidate::Candidate, reader::salvage::Salvaged, replacement},
     disk::directory::give_all_to_owner,
     evidence,
     held::Held,

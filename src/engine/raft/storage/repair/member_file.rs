@@ -14,7 +14,7 @@ use crate::{
     codec,
     storage::{
         backends::{Flaw, checking::finding},
-        held::Displaced,
+        displaced::Displaced,
         log_store::record::{seal, unseal},
     },
     types::StoredMembership,

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use super::home::Stores;
 use crate::storage::{
     backends::{Flaw, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
-    held::Displaced,
+    displaced::Displaced,
     pace::Pace,
     snapshots::files::{FileWriter, Files},
 };

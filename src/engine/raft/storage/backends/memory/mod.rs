@@ -143,7 +143,7 @@ impl MemoryDisk {
         self.inner.lock().generation += 1;
     }
 
-    /// Syncs the log and drops its cache, as [`Candidate::open`](super::disk::Candidate::open)
+    /// Syncs the log and drops its cache, as [a start](super::candidate::Candidate::open)
     /// does on a real disk.
     pub(crate) fn reload_log(&self) -> io::Result<()> {
         let mut inner = self.inner.lock();
