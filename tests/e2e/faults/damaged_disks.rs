@@ -179,7 +179,7 @@ async fn a_repair_ends_only_when_all_deleted_files_are_back() {
     poll("a snapshot", snapshot_index, |index| *index > 0).await;
     cluster.node(1).pause().await.unwrap();
     ["log", "snapshots"].iter().for_each(|folder| fs::remove_dir_all(data.join(folder)).unwrap());
-    ["log.synced", ".member"].iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
+    ["lock", "log.synced", ".member"].iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
     cluster.node(1).resume().await.unwrap();
     until_alarms(&cluster, 1, &["repaired"]).await;
     cluster.kill([1]).await;

@@ -22,7 +22,6 @@ use super::{
 use crate::{StartError, errors::start_error, failure::is_gone};
 
 const ANOTHER: &str = "another folder has appeared there";
-pub const GONE: &str = "it was deleted or moved";
 
 /// An open data directory. Its calls block.
 pub struct Held {
@@ -60,7 +59,7 @@ impl Held {
         let displaced = |what| Err(Displaced { path: self.paths.directory.clone(), what });
         match fs::metadata(&self.paths.directory) {
             Ok(found) if !self.root.is(&found) => displaced(ANOTHER),
-            Err(error) if is_gone(&error) => displaced(GONE),
+            Err(error) if is_gone(&error) => displaced("it was deleted or moved"),
             _ => self.log.expect_in_place().and(self.snapshots.expect_in_place()),
         }
     }

@@ -31,7 +31,7 @@ use ringfence_machine::folder::Folder;
 use super::{
     Flaw, LogEngine, Mark, ReadLog, Write,
     checking::{Durable, Opened},
-    layout::{self, OpenFiles},
+    layout::OpenFiles,
     reader::salvage::Salvaged,
     recovery, replacement,
     sled::{COPY_SEGMENT_BYTES, Database},
@@ -41,7 +41,7 @@ use crate::failure::is_gone;
 use crate::storage::{
     displaced::Displaced,
     evidence,
-    held::{GONE, Held},
+    held::Held,
     pace::Pace,
     paths::{LOG, LOG_COPY, LOG_REPLACED, MARKER, Paths, TAIL, is_of_database},
 };
@@ -185,11 +185,8 @@ impl DiskEngine {
     fn expect_own(&self, log: &Log, reads_database: bool) -> Result<(), Displaced> {
         self.held.expect_in_place()?;
         let (marker, database) = (self.paths.marker(), self.paths.log().db());
-        let is_missing = |file: &Path| layout::exists(file).is_ok_and(|found| !found);
         let is_foreign = |found: Option<Marked>| found.is_some_and(|found| found.is_foreign_to(log.database.batch()));
-        if is_missing(&self.paths.lock()) && is_missing(&database) {
-            Err(Displaced { path: database, what: GONE })
-        } else if is_foreign(Marked::read(&self.paths).ok().flatten()) {
+        if is_foreign(Marked::read(&self.paths).ok().flatten()) {
             Err(Displaced { path: marker, what: FOREIGN })
         } else if reads_database && is_foreign(Salvaged::last_batch(&self.paths)) {
             Err(Displaced { path: database, what: FOREIGN })

@@ -400,8 +400,6 @@ fn a_check_finds_each_harm_and_a_rewrite_mends_it() {
         .flat_map(|name| [flip_middle, delete, cut].map(|harm| (name, harm)))
     {
         let (directory, engine) = with_small_segments();
-        // Without this file, a missing database means that a person has emptied the directory.
-        fs::write(directory.path().join("lock"), "").unwrap();
         (0..200).for_each(|index| sync(&engine, &[append(index, 3000)]));
         sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
         engine.check(&Pace::full()).unwrap();

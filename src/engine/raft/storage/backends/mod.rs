@@ -174,8 +174,8 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
         true
     }
 
-    /// Checks that nothing has taken the place of the member's data, and that the whole directory
-    /// wasn't emptied. Neither is damage, so the member must stop, and mend nothing.
+    /// Checks that nothing has taken the place of the member's data. That would be no damage, so
+    /// the member must stop, and mend nothing.
     fn expect_own_files(&self) -> Result<(), Displaced> {
         Ok(())
     }

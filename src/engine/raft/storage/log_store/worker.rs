@@ -318,7 +318,6 @@ mod tests {
     fn a_vote_in_a_deleted_file_is_acknowledged_only_after_the_rewrite() {
         let directory = scratch();
         let engine = Arc::new(DiskEngine::open(&directory.path().join("log")).unwrap());
-        std::fs::write(directory.path().join("lock"), "").unwrap();
         let mut worker = Worker::new(engine, Arc::default(), Arc::default(), Arc::default());
         let mut submit = |job: &dyn Fn(Done) -> Job| {
             let (done, outcome) = tokio::sync::oneshot::channel();
