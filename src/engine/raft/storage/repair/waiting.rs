@@ -148,6 +148,8 @@ impl Repair {
     }
 
     pub(crate) fn move_files(&self, member_file: &MemberFile, identity: &pb::Identity) -> io::Result<()> {
+        // An operator may have copied other data into the directory while the member waited.
+        member_file.expect_own()?;
         let folder = folder_name(SystemTime::now(), &self.home.evidence()?.unwrap_or_default());
         self.home.begin_evidence(&folder, &self.flaw.to_string())?;
         let repair = pb::Repair { step: Step::Moving.into(), folder, wall_ms: wall_ms() };
