@@ -71,7 +71,7 @@ fn spawned_calls() -> Vec<&'static str> {
         Once => finished(), begin(&any()), turn(), run(|lock| async move { ship(&lock, text).await });
         OnceRun => finish(), give_up();
         PendingLock => acquire(), campaign(), try_acquire();
-        Session => renew(), lost(), close(), proclaim(text, 1, text), import_nodes(any());
+        Session => renew(), lost(), close(), close_unrenewed(), proclaim(text, 1, text), import_nodes(any());
         Sessions => describe(1), list(1, 1), close(1);
         Term => proclaim(text);
         Watcher => next();
