@@ -139,8 +139,10 @@ async fn the_role_of_zookeepers_clients_gets_around_no_acl_through_another_proto
     anonymous.text(&["kv", "put", "zoo", "open"]).await;
 
     let key = "zk/job/holder";
-    for words in [["get", key], ["list", "z"], ["history", key], ["watch", key], ["delete", key]] {
-        let refusal = anonymous.fails(1, &[&["kv"], &words[..]].concat()).await;
+    let calls: [&[&str]; 5] =
+        [&["kv", "get", key], &["kv", "list", "z"], &["kv", "history", key], &["watch", key], &["kv", "delete", key]];
+    for words in calls {
+        let refusal = anonymous.fails(1, words).await;
         assert!(refusal.to_string().contains("past the ACLs"), "{words:?}: {refusal}");
     }
     let address = cluster.node(1).http_address().unwrap();
