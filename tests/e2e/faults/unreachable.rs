@@ -135,7 +135,7 @@ async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
     assert!(!again.status.success() && reported.contains("removed and added again"), "{reported}");
     cli.text(&["cluster", "remove", &id]).await;
     cli.text(&["cluster", "add", &id, "--client", &client, "--peer", &peer]).await;
-    cli.until_succeeds(&["cluster", "promote", &id]).await;
+    cli.promote_unsafely(new).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
