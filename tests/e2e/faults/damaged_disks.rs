@@ -23,7 +23,7 @@ use crate::common::{files, path};
 const CANNOT_START: Option<i32> = Some(3);
 
 /// A value that is easy to find in the database's file.
-fn marked(key: &str) -> String {
+pub(super) fn marked(key: &str) -> String {
     format!("the-value-of-{key}-is-easy-to-find")
 }
 
@@ -48,7 +48,7 @@ async fn expect_all_keys(cluster: &TestCluster, id: u64) {
 }
 
 /// Flips a bit in each copy of the key's entry, because sled may have written it several times.
-fn damage_entry(directory: &Path, key: &str) {
+pub(super) fn damage_entry(directory: &Path, key: &str) {
     let (database, value) = (directory.join("log/db"), marked(key));
     let (bytes, file) = (fs::read(&database).unwrap(), File::options().write(true).open(&database).unwrap());
     let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
@@ -129,6 +129,32 @@ async fn a_damaged_majority_keeps_its_files_and_names_the_way_out() {
         assert!(said.contains("log/db") && said.contains("restore"), "{said}");
         assert!(data_files(cluster.node(id).data()) == damaged && !cluster.node(id).data().join(".damaged").exists());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_leaves_alone_the_files_that_were_copied_in_while_it_waited() {
+    let other = filled(Cluster::builder().name("other").nodes(1)).await;
+    other.kill([1]).await;
+    let cluster = filled(TestCluster::steady(3)).await;
+    let id = cluster.follower().await;
+    let node = cluster.node(id);
+    node.kill().await.unwrap();
+    damage_entry(node.data(), "b");
+    for running in cluster.others(id) {
+        cluster.node(running).pause().await.unwrap();
+    }
+    cluster.spawn([id]);
+    cluster.until_logged(id, "has started on damaged files").await;
+    // rsync also writes each file anew, and renames it.
+    for name in ["log/db", "log.synced", ".member"] {
+        fs::rename(other.node(1).data().join(name), node.data().join(name)).unwrap();
+    }
+    let copied = data_files(node.data());
+    for running in cluster.others(id) {
+        cluster.node(running).resume().await.unwrap();
+    }
+    node.ended(Duration::from_secs(120)).await.unwrap();
+    assert!(data_files(node.data()) == copied && !node.data().join(".damaged").exists(), "{}", node.log_tail(5));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,16 @@
 //! A member on a small volume keeps within it, frees its own space, and waits for inodes.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, io::Write as _, path::PathBuf, process::Command};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ringfence_cluster::Builder;
-use ringfence_harness::{TestCluster, skip, wait::until};
+use ringfence_harness::{
+    TestCluster, binaries, skip,
+    wait::{poll, until},
+};
+
+use super::damaged_disks::{damage_entry, marked};
+use crate::common::{files, path};
 
 const MIB: u64 = 1 << 20;
 
@@ -55,6 +61,35 @@ async fn a_full_member_frees_its_own_space() {
     cluster.until_logged(1, "the disk is full").await;
     cluster.until_logged(1, "trimmed its log").await;
     overwrite(&cluster, 12).await;
+}
+
+#[tokio::test]
+async fn a_full_member_mends_its_log_before_it_acknowledges_again() {
+    let builder = TestCluster::steady(1).setting("snapshot_entries", 100).setting("scrub_interval_ms", 300);
+    let Some((cluster, volume)) = on_volume(builder).await else { return };
+    let snapshot_index = async || {
+        cluster.raw(1).put("k", "v").await.unwrap();
+        cluster.raw(1).status().await.unwrap().snapshot_index
+    };
+    poll("a snapshot", snapshot_index, |index| *index > 0).await;
+    cluster.raw(1).put("a", &marked("a")).await.unwrap();
+    assert!(fs::write(volume.join(".other"), vec![1; 80 * MIB as usize]).is_err());
+    cluster.until_logged(1, "the disk is full").await;
+    cluster.node(1).pause().await.unwrap();
+    damage_entry(&volume, "a");
+    for snapshot in files(&volume.join("snapshots")) {
+        fs::File::options().write(true).open(snapshot).unwrap().write_all(b"damaged").unwrap();
+    }
+    cluster.node(1).resume().await.unwrap();
+    cluster.until_logged(1, "has found damaged files").await;
+
+    fs::remove_file(volume.join(".other")).unwrap();
+    until("a write", async || cluster.raw(1).put("b", "v").await).await;
+    cluster.node(1).pause().await.unwrap();
+    let copy = cluster.directory().join("copy");
+    assert!(Command::new("cp").arg("-r").arg(volume.join(".")).arg(&copy).status().unwrap().success());
+    let (code, said) = binaries::run_server(&["check", path(&copy)]).await;
+    assert_eq!(code, Some(0), "a restart wouldn't find the write: {said}");
 }
 
 #[tokio::test]

@@ -133,14 +133,21 @@ impl Scrubber {
             if let Ok(Err(displaced)) = blocking(move || member_file.expect_own()).await {
                 return self.parts.failure.set(displaced.to_string());
             }
+            // A restart would refuse the log. A quarantined member acknowledges nothing anyway.
+            let withhold = || {
+                if log.is_some() && self.parts.participation.shares_state() {
+                    disk.log.withhold();
+                }
+            };
+            // The first attempt may wait for room, and writes mustn't get that room first.
+            if disk.free_space.is_full() {
+                withhold();
+            }
             let evidence = self.report(&flaws).await;
             // The first attempt may fail because it meets further damage.
             let mut pause = POLL_EVERY / 5;
             while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
-                // A restart would refuse the log. A quarantined member acknowledges nothing anyway.
-                if log.is_some() && self.parts.participation.shares_state() {
-                    disk.log.withhold();
-                }
+                withhold();
                 tracing::warn!(%error, next_try_in = ?pause, "the damaged files can't be written anew yet");
                 self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
                 Runtime::sleep(pause).await;
