@@ -37,6 +37,8 @@ def find(data: Path, kind: str) -> list[Path]:
 def contents(directory: Path) -> dict[str, bytes]:
     """Reads all of a member's Raft data, from its directory or from one in `.damaged`."""
     files = [file for pattern in ("log/**/*", "snapshots/*") for file in directory.glob(pattern)]
+    # A kill can leave half a snapshot, which holds nothing of its own. Every start deletes it.
+    files = [file for file in files if file.suffix != ".tmp"]
     files += [directory / "log.synced", directory / ".member"]
     return {str(file.relative_to(directory)): file.read_bytes() for file in files if file.is_file()}
 
