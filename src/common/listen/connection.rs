@@ -114,7 +114,7 @@ impl Connection {
             silence,
             idle: counted.kind.idle_max(is_link).map(IdleTimer::new),
             ahead: Vec::new(),
-            last_heard: counted.seat.as_ref().map(|seat| seat.heard.clone()),
+            last_heard: None,
             turns: None,
             line: Line::default(),
             holds_lock: false,
@@ -225,6 +225,9 @@ impl Connection {
         if let Some(heard) = self.last_heard.as_ref().filter(|_| read.is_ready()) {
             heard.note();
         }
+        if let Some(seat) = self.counted.seat.as_ref().filter(|_| buffer.filled().len() > before) {
+            seat.note_request();
+        }
         if let Some(silence) = &mut self.silence {
             if read.is_ready() {
                 self.silence = None;
@@ -243,12 +246,29 @@ impl Connection {
             result
         } else if self.idle.as_mut().is_some_and(|idle| idle.poll_expired(context).is_ready()) {
             Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection was idle for too long")))
-        } else if self.counted.poll_evicted(context).is_ready() {
+        } else if self.must_give_way(context) {
             Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the port is full")))
         } else {
             result
         };
         self.note_failure(result)
+    }
+
+    /// Whether the port needs this connection's place. A request that has just arrived keeps it.
+    fn must_give_way(&self, context: &Context<'_>) -> bool {
+        let Some(seat) = self.counted.seat.as_ref().filter(|seat| seat.poll_evicted(context).is_ready()) else {
+            return false;
+        };
+        seat.note_unread(self.tcp());
+        seat.poll_evicted(context).is_ready()
+    }
+
+    /// Like [`Self::unless_given_up`], for the result of a write.
+    fn wrote(&mut self, context: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Some(seat) = self.counted.seat.as_ref().filter(|_| written.is_ready()) {
+            seat.note_answer();
+        }
+        self.unless_given_up(context, written)
     }
 
     /// Passes on a result, and tells the line if it is an error.
@@ -290,7 +310,7 @@ impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.has_written = true;
         let written = on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes));
-        self.unless_given_up(context, written)
+        self.wrote(context, written)
     }
 
     fn poll_write_vectored(
@@ -303,7 +323,7 @@ impl AsyncWrite for Connection {
         if let Poll::Ready(Ok(1..)) = written {
             self.line.wrote();
         }
-        self.unless_given_up(context, written)
+        self.wrote(context, written)
     }
 
     /// Returns false for a link, because a link writes from a single buffer, and a plain write is

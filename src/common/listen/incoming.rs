@@ -216,6 +216,7 @@ impl Stream for Incoming {
                         tracing::debug!(%peer, %error, "TCP_NODELAY can't be set");
                     }
                     let seat = self.seats.as_mut().map(Seats::add);
+                    seat.iter().for_each(|seat| seat.note_unread(&stream));
                     let counted = Counted::new(&self.open, self.kind, seat);
                     let (tls, sorted) = (self.tls.clone(), self.sorted);
                     if tls.is_none() && !sorted {

@@ -15,6 +15,7 @@ use crate::{
     Incoming, PortKind,
     http::{Answers, Kind, serve},
     limits::{FIRST_BYTE_TIMEOUT, IDLE_TIMEOUT, KEEPALIVE_INTERVAL, MONITORING_IDLE_TIMEOUT},
+    seats::{ANSWER_GRACE, FIRST_BYTES_GRACE, Seats},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -65,6 +66,29 @@ async fn monitors_and_peers_lose_a_connection_that_falls_silent() {
         assert!(has_ended(&echo).await, "{kind:?}");
         assert_eq!(echo.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_port_spares_new_connections_and_open_requests_for_a_while() {
+    let context = std::task::Context::from_waker(std::task::Waker::noop());
+    let mut seats = Seats::default();
+    let [asking, silent, answered] = [seats.add(), seats.add(), seats.add()];
+    let evicted = || [&asking, &silent, &answered].map(|seat| seat.poll_evicted(&context).is_ready());
+    asking.note_request();
+    answered.note_request();
+    assert!(!seats.make_room(1));
+    answered.note_answer();
+    assert!(seats.make_room(1) && !seats.make_room(1));
+    assert_eq!(evicted(), [false, false, true]);
+    advance(FIRST_BYTES_GRACE).await;
+    assert!(seats.make_room(1) && !seats.make_room(1));
+    assert_eq!(evicted(), [false, true, true]);
+    silent.note_request();
+    assert_eq!(evicted(), [false, false, true], "a request that arrives in time keeps the seat");
+    advance(ANSWER_GRACE - FIRST_BYTES_GRACE).await;
+    asking.note_request();
+    assert!(seats.make_room(1) && !seats.make_room(1));
+    assert_eq!(evicted(), [true, false, true], "a request that trickles in gains no time");
 }
 
 #[tokio::test(start_paused = true)]
