@@ -97,3 +97,18 @@ async fn a_client_that_leaves_while_it_waits_takes_no_element() {
     poll("one connection", async || redis.ask("INFO clients").await, |it| it.contains("connected_clients:1\r")).await;
     assert_eq!(redis.all(["RPUSH list x", "LLEN list"]).await, [":1", ":1"]);
 }
+
+#[tokio::test]
+async fn a_subscription_to_keyspace_notifications_is_refused() {
+    let (_cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
+    for line in [
+        "PSUBSCRIBE __keyspace@0__:traefik*",
+        "PSUBSCRIBE __key*__:*",
+        "SUBSCRIBE news __keyevent@0__:expired",
+        "SUBSCRIBE __redis__:invalidate",
+    ] {
+        begins(&redis.ask(line).await, "-ERR this server sends no keyspace notifications");
+    }
+    let replies = redis.all(["SUBSCRIBE __keys", "PSUBSCRIBE __*"]).await;
+    assert_eq!(replies, ["*3 subscribe __keys :1", "*3 psubscribe __* :2"]);
+}

@@ -24,13 +24,17 @@ use crate::{
     glob,
     limits::{SUBSCRIPTION_BYTES, SUBSCRIPTIONS_MAX},
     overlay::check_length,
-    reply::{Error, Reply},
+    reply::{Error, Reply, excerpt},
     sentinel::{self, SWITCH},
     shared::Shared,
     socket::Closed,
     subscribers::{CHANNELS, Kind, Subscriber},
     value::Value,
 };
+
+/// The beginnings of the channels on which Redis itself reports changes of keys. Nothing is
+/// published there, so a subscriber would miss every change.
+const NOTIFICATIONS: [&[u8]; 3] = [b"__keyspace", b"__keyevent", b"__redis__:invalidate"];
 
 type Messages = BoxStream<'static, Result<Reply, Closed>>;
 
@@ -63,6 +67,14 @@ impl Subscriptions {
     ) -> Result<Reply, Failure> {
         if self.open.len() + names.len() > SUBSCRIPTIONS_MAX {
             return Err(Error::new(format!("ERR a connection may have {SUBSCRIPTIONS_MAX} subscriptions")).into());
+        }
+        if let Some(name) = names.iter().find(|name| is_for_notifications(kind, name)) {
+            return Err(Error::new(format!(
+                "ERR this server sends no keyspace notifications, so '{}' would stay silent; poll the keys, or watch \
+                 them through the native API or etcd's",
+                excerpt(name)
+            ))
+            .into());
         }
         // Catch up first. Otherwise a lagging member would deliver messages from before the
         // subscription.
@@ -124,6 +136,14 @@ impl Subscriptions {
             Poll::Ready(None) | Poll::Pending => Poll::Pending,
         }
     }
+}
+
+/// Whether a subscription asks for Redis' own notifications. A pattern such as `__key*__:*` does,
+/// but a wider one such as `*` also gets the messages of clients.
+fn is_for_notifications(kind: Kind, name: &[u8]) -> bool {
+    let literal = if kind == Kind::Pattern { glob::prefix(name).unwrap_or_default() } else { name };
+    let is_shortened = kind == Kind::Pattern && literal.starts_with(b"__key");
+    NOTIFICATIONS.iter().any(|channel| literal.starts_with(channel) || is_shortened && channel.starts_with(literal))
 }
 
 /// Opens one subscription. A caller without a role gets only the Sentinel's announcements.
