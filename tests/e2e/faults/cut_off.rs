@@ -3,8 +3,8 @@
 
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{
-    Compare, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, kv_client::KvClient, request_op,
-    watch_client::WatchClient, watch_request::RequestUnion,
+    CompactionRequest, Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+    kv_client::KvClient, request_op, watch_client::WatchClient, watch_request::RequestUnion,
 };
 use ringfence_harness::{
     TestCluster,
@@ -144,6 +144,16 @@ async fn a_member_that_was_removed_while_it_was_down_says_so() {
     assert!(status.lines().next().unwrap().contains(&format!("node {removed} was removed")), "{status}");
     assert_eq!(refusal(cluster.raw(removed).put("k", "v").await).1, "NO_LEADER");
     cluster.until_logged(removed, "was removed").await;
+
+    // Go's client for etcd repeats a write at another member only after this very message.
+    let mut etcd = KvClient::new(cluster.raw(removed).channel);
+    let put = etcd.put(PutRequest { key: "k".into(), ..PutRequest::default() }).await.unwrap_err();
+    let compaction = etcd.compact(CompactionRequest { revision: 1, physical: false }).await.unwrap_err();
+    for refused in [put, compaction] {
+        assert_eq!((refused.code(), refused.message()), (tonic::Code::Unavailable, "there is no connection available"));
+    }
+    let read = etcd.range(RangeRequest { key: "k".into(), ..RangeRequest::default() }).await.unwrap_err();
+    assert_eq!(read.message(), "etcdserver: no leader");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

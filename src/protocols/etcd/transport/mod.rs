@@ -1,7 +1,12 @@
 //! Connects etcd's services to the client port.
 
 #[cfg(not(madsim))]
+mod elsewhere;
+#[cfg(not(madsim))]
 mod unary;
+
+#[cfg(not(madsim))]
+use std::sync::Arc;
 
 #[cfg(not(madsim))]
 use futures::{FutureExt, future::BoxFuture};
@@ -73,13 +78,22 @@ pub fn calls(
     frontend: &Frontend,
 ) -> impl Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Clone + Send + Sync + 'static + use<> {
     let (frontend, routes) = (frontend.clone(), add(Routes::default(), frontend).prepare());
-    move |request| match unary::METHODS.method(&request) {
-        Some(method) => {
-            method(frontend.clone(), request).map(|outcome| Answer::Unary(outcome.map_err(explain))).boxed()
-        }
-        None => {
-            let answer = tower::Service::call(&mut routes.clone(), request.map(Body::new));
-            answer.map(|Ok(response)| Answer::Response(response)).boxed()
+    let members = Arc::new(frontend.members.clone());
+    move |request| {
+        let members = (request.uri().path() != elsewhere::READ).then(|| members.clone());
+        let redirect = move |answer| match members {
+            Some(members) => elsewhere::redirect(answer, &members),
+            None => answer,
+        };
+        match unary::METHODS.method(&request) {
+            Some(method) => {
+                let outcome = method(frontend.clone(), request);
+                outcome.map(|outcome| redirect(Answer::Unary(outcome.map_err(explain)))).boxed()
+            }
+            None => {
+                let answer = tower::Service::call(&mut routes.clone(), request.map(Body::new));
+                answer.map(|Ok(response)| redirect(Answer::Response(response))).boxed()
+            }
         }
     }
 }
