@@ -205,15 +205,19 @@ fn remark(hold: &Hold<&[u8]>) -> Option<String> {
 
 /// Returns the `event` and the `why` of an ended claim. Operators' tools read these names.
 fn names(hold: &Hold<&[u8]>) -> (&'static str, &'static str) {
-    let (kind, why) = match hold.ending {
-        Ending::Released => ("lock.released", "released"),
-        Ending::Deleted => ("lock.lost", "deleted"),
-        Ending::Forced => ("lock.lost", "forced"),
-        Ending::Expired => ("lock.lost", "expired"),
-        Ending::Closed | Ending::ClosedByForce => ("lock.lost", "closed"),
-        Ending::GaveUp => ("lock.lost", "gave_up"),
+    let why = match hold.ending {
+        Ending::Released => "released",
+        Ending::Deleted => "deleted",
+        Ending::Forced => "forced",
+        Ending::Expired => "expired",
+        Ending::Closed | Ending::ClosedByForce => "closed",
+        Ending::GaveUp => "gave_up",
     };
-    (if hold.granted_wall_ms.is_some() { kind } else { "lock.withdrawn" }, why)
+    match hold.granted_wall_ms {
+        None => ("lock.withdrawn", why),
+        Some(_) if hold.is_lost() => ("lock.lost", why),
+        Some(_) => ("lock.released", why),
+    }
 }
 
 fn grant(name: &Bytes, key: &Bytes, session: SessionId, token: Token) -> Grant {

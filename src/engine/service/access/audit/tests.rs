@@ -104,7 +104,7 @@ fn an_installed_snapshot_restores_waiters_and_their_users() {
     replica.apply_of(ME, 2, Some(&entry(7, vec![close(1)])));
     let events = trail.queue().next_now().unwrap().events;
     let recorded: Vec<_> = events.iter().map(|event| (event.event, event.principal.as_deref().unwrap())).collect();
-    assert_eq!(recorded, [("lock.lost", "alice"), ("lock.granted", "bob")]);
+    assert_eq!(recorded, [("lock.released", "alice"), ("lock.granted", "bob")]);
 }
 
 #[test]
@@ -113,12 +113,12 @@ fn the_user_who_closes_another_users_session_is_named() {
     Claims::follow(trail.clone(), ME, 0, &replica);
     let commands = [Command::RaiseLevel { level: 2 }, open(1, "bob"), open(2, "alice"), claim(1), claim(2)];
     replica.apply(1, Some(&entry(7, commands)));
-    let by_alice = |id| Request { by: Some(Caller { principal: "alice".to_owned(), rules: 0 }), ..close(id).into() };
+    let by_alice = |id| Request { by: Some(Caller::new("alice", 0)), ..close(id).into() };
     replica.apply_of(ME, 2, Some(&entry(7, [by_alice(1), by_alice(2)])));
     let events = trail.queue().next_now().unwrap().events;
     let closed = events.iter().filter(|event| event.why == Some("closed"));
-    let users: Vec<_> = closed.map(|event| (event.principal.as_deref(), event.by.as_deref())).collect();
-    assert_eq!(users, [(Some("bob"), Some("alice")), (Some("alice"), None)]);
+    let users: Vec<_> = closed.map(|event| (event.event, event.principal.as_deref(), event.by.as_deref())).collect();
+    assert_eq!(users, [("lock.lost", Some("bob"), Some("alice")), ("lock.released", Some("alice"), None)]);
 }
 
 #[test]
