@@ -22,6 +22,7 @@
 mod contact;
 mod error;
 mod names;
+mod pages;
 mod saga;
 mod service;
 mod shards;

@@ -4,7 +4,7 @@
 use std::{fmt, net::Ipv6Addr, time::Duration};
 
 use ringfence_client::{
-    Client, Error as ClientError, EventKind, GetOptions, KeyValue, LockGuard, SessionOptions, WatchItem, WatchOptions,
+    Client, Error as ClientError, EventKind, KeyValue, LockGuard, SessionOptions, WatchItem, WatchOptions,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -15,6 +15,7 @@ use tokio::{
 use crate::{
     error::{Error, Result},
     names::check_name,
+    pages::read_all,
 };
 
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(10);
@@ -130,7 +131,7 @@ impl Service {
     /// An invalid name, and the errors of a read.
     pub async fn instances(client: &Client, name: &str) -> Result<Vec<Instance>> {
         check_name(name)?;
-        let mut claims = client.kv().get_with(GetOptions::prefix(format!("{name}~service/"))).await?.kvs;
+        let mut claims = read_all(client, &format!("{name}~service/")).await?;
         // Keep the newest claim for each address: after a restart, the dead process's claim lasts
         // for one more TTL.
         claims.sort_by_key(|kv| std::cmp::Reverse(kv.create_revision));

@@ -3,6 +3,7 @@
 pub mod gateway;
 mod gateway_failures;
 mod gateway_rules;
+mod long_lists;
 mod sagas;
 mod sagas_bad_days;
 mod sagas_books;

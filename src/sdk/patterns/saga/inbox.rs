@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use ringfence_client::{Client, EventKind, KeyValue, WatchItem, WatchOptions};
 use tokio::sync::Notify;
 
-use super::keys::{SHARES, id_in, read_all, share_of_run};
-use crate::error::Result;
+use super::keys::{SHARES, id_in, share_of_run};
+use crate::{error::Result, pages::read_all};
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {

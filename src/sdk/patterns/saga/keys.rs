@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringfence_client::{Client, GetOptions, KeyValue, OpResult, Token, TxnResult};
+use ringfence_client::{Client, KeyValue, OpResult, Token, TxnResult};
 
 use crate::{
     error::Result,
+    pages::read_all,
     shards::{self, share_of},
 };
 
@@ -116,30 +117,6 @@ impl Keys {
 /// that the run's other keys might exceed the size limit.
 pub(super) fn id_in<'a>(kv: &'a KeyValue, prefix: &str) -> Option<&'a str> {
     str::from_utf8(kv.key.get(prefix.len()..)?).ok().filter(|id| id.len() <= 2048)
-}
-
-/// Returns the first key after all keys with this prefix. The prefix must end with an ASCII
-/// character.
-pub(super) fn end_of(prefix: &str) -> Vec<u8> {
-    let mut end = prefix.as_bytes().to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-    end
-}
-
-/// Reads all keys with this prefix, page by page. The prefix must end with an ASCII character.
-pub(super) async fn read_all(client: &Client, prefix: &str) -> Result<Vec<KeyValue>> {
-    let (mut start, end) = (prefix.as_bytes().to_vec(), end_of(prefix));
-    let mut all = Vec::new();
-    loop {
-        let page = client.kv().get_with(GetOptions::range(&start, &end)).await?;
-        all.extend(page.kvs);
-        match all.last() {
-            Some(last) if page.more => start = [&last.key[..], &[0]].concat(),
-            _ => return Ok(all),
-        }
-    }
 }
 
 /// Extracts the results of a transaction that read `N` single keys. An absent key gives `None`.

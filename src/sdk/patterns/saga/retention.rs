@@ -11,10 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     engine::Engine,
-    keys::end_of,
     wait::{later, now_ms},
 };
-use crate::error::Result;
+use crate::{error::Result, pages::end_of};
 
 /// The pause between rounds: short while runs are ending, and longer otherwise.
 const PAUSE_BUSY: Duration = Duration::from_secs(1);

@@ -13,12 +13,13 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     info::RunInfo,
     input,
-    keys::{Keys, found, id_in, read_all},
+    keys::{Keys, found, id_in},
     record::{Ended, RunState},
 };
 use crate::{
     error::{Error, Result},
     names::{check_id, check_name},
+    pages::read_all,
 };
 
 /// Maximum number of attempts to start a run: enough to survive a leader change.

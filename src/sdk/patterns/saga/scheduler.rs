@@ -18,11 +18,11 @@ use tokio::{
 use super::{
     driver::{Driver, Origin},
     engine::{Engine, RETRY_PAUSE, Tally},
-    keys::{id_in, read_all},
+    keys::id_in,
     record::Record,
     wait::{now_ms, time_until},
 };
-use crate::{error::Result, shards::Share};
+use crate::{error::Result, pages::read_all, shards::Share};
 
 /// The timer wakes at least this often, because the wall clock may be adjusted while the timer
 /// sleeps.

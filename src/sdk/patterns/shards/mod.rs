@@ -16,12 +16,13 @@ mod share;
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use ringfence_client::{Client, GetOptions, LockGuard, Session, SessionOptions};
+use ringfence_client::{Client, LockGuard, Session, SessionOptions};
 use tokio::sync::watch;
 
 use crate::{
     error::{Error, Result},
     names::check_name,
+    pages::read_all,
     task::Task,
 };
 use member::{Member, Settings, Status};
@@ -119,7 +120,7 @@ impl Shards {
     pub async fn describe(client: &Client, name: &str) -> Result<ShardsInfo> {
         check_name(name)?;
         let keys = Keys::of(name);
-        let kvs = client.kv().get_with(GetOptions::prefix(keys.prefix())).await?.kvs;
+        let kvs = read_all(client, keys.prefix()).await?;
         let Some(count) = kvs.iter().find(|kv| kv.key == keys.count()) else {
             return Err(Error::NotFound { message: format!("no process has run shards called {name:?}") });
         };

@@ -24,7 +24,7 @@ mod votes;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use ringfence_client::{Client, GetOptions};
+use ringfence_client::Client;
 use tokio::sync::watch;
 
 pub use self::{
@@ -40,6 +40,7 @@ use self::{
 use crate::{
     error::{Error, Result},
     names::check_name,
+    pages::read_between,
 };
 
 /// Maximum number of attempts for one call: the first attempt, and retries on two other instances.
@@ -272,8 +273,7 @@ impl Upstream {
     pub async fn status(client: &Client, name: &str) -> Result<UpstreamStatus> {
         check_name(name)?;
         let mut records = Records::new(name);
-        let before_slots = GetOptions::range(records::key(name, ""), records::key(name, records::SLOTS));
-        records.extend(client.kv().get_with(before_slots).await?.kvs);
+        records.extend(read_between(client, records::key(name, ""), records::key(name, records::SLOTS)).await?);
         records.extend(client.kv().get(records::key(name, records::VERDICT)).await?);
         let slots = client.locks().describe(records::key(name, records::SLOTS), 1).await?;
         Ok(records.status(&slots))

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Compare, Error, GetOptions, LockGuard, Op, Result, Revision, Session, SessionId, Txn};
+use ringfence_client::{Compare, Error, LockGuard, Op, Result, Revision, Session, SessionId, Txn};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     records::{CALLING, OPEN, PROBE, Records, VERDICT, calling_record, verdict_record, vote_record},
     state::{Shared, tick},
 };
-use crate::service::RETRY_PAUSE;
+use crate::{pages::read_between, service::RETRY_PAUSE};
 
 /// The holder of the `probe` lock releases the lock if the application makes no call within this
 /// time that could serve as the test.
@@ -93,9 +93,9 @@ impl Voter<'_> {
         }
         // After claiming this vote, count the votes with a linearizable read, so that the last
         // process to vote sees every vote.
-        let claims = shared.client.kv().get_with(GetOptions::range(shared.key(CALLING), shared.key(PROBE))).await?;
+        let claims = read_between(&shared.client, shared.key(CALLING), shared.key(PROBE)).await?;
         let mut records = Records::new(&shared.settings.name);
-        records.extend(claims.kvs);
+        records.extend(claims);
         if records.has_majority_against(verdict.revision) {
             self.decide(Txn::new(), verdict.revision, true).await?;
         }

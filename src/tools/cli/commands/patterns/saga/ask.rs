@@ -107,7 +107,14 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
                 )?;
                 left_out += 1;
             }
-            Err(error) if is_single || matches!(error, Error::Client(_)) => return Err(error.into()),
+            Err(error) if is_single => return Err(error.into()),
+            Err(error @ Error::Client(_)) => {
+                let unanswered = selected.iter().skip_while(|other| other.0 != run.0);
+                let ids = Vec::from_iter(unanswered.map(|(id, _)| escape(id.as_bytes())));
+                let failure = Failure::from(error);
+                let message = format!("{}; the {asked} isn't confirmed for: {}", failure.message, ids.join(" "));
+                return Err(Failure { message, ..failure });
+            }
             Err(error) => {
                 output.failure(&error.into());
                 refused += 1;

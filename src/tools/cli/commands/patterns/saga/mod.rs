@@ -84,10 +84,14 @@ async fn warn_without_workers(context: &Context, runs: &Runs, name: &str) {
 async fn list(context: &Context, args: ListArgs) -> Done {
     let runs = Runs::of(&context.client, &args.name)?;
     let (mut found, empty) = if args.ended {
-        (runs.ended(args.limit.unwrap_or(ENDED_LIMIT)).await?, "no run has ended")
+        (runs.ended(args.limit.unwrap_or(ENDED_LIMIT + 1)).await?, "no run has ended")
     } else {
         (runs.open().await?, if args.stuck { "no run is stuck" } else { "no run is open" })
     };
+    if args.ended && args.limit.is_none() && found.len() > ENDED_LIMIT as usize {
+        found.truncate(ENDED_LIMIT as usize);
+        context.output.warn(&format!("these are the last {ENDED_LIMIT} runs; ask for more with --limit"));
+    }
     found.retain(|run| !args.stuck || run.stuck.is_some());
     found.truncate(args.limit.map_or(usize::MAX, |limit| limit as usize));
     context.output.rows(&found, |run| shown::object(&args.name, run), &shown::TABLE, empty)?;
