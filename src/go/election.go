@@ -53,7 +53,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 			defer leave()
 			ctx, cut := context.WithCancel(ctx)
 			defer cut()
-			stream, err := pb.NewElectionClient(via.conn).Observe(ctx, &pb.ElectionObserveRequest{Name: []byte(e.name)})
+			stream, err := pb.NewElectionClient(e.client.router.streamConn(via)).Observe(ctx, &pb.ElectionObserveRequest{Name: []byte(e.name)})
 			if err != nil {
 				return err
 			}

@@ -31,10 +31,13 @@ type fakeMember struct {
 	belief atomic.Pointer[belief]
 	// A frozen member answers nothing, and an old one has no heartbeats.
 	isFrozen, isOld atomic.Bool
+	// Unless this is set, a watch gets no message.
+	confirmsWatches atomic.Bool
+	connections     atomic.Int64
 	// Each answer to a check or a read takes this long.
 	checkDelay, readDelay atomic.Int64
 	write                 func(context.Context, *pb.TxnRequest) error
-	// Only a survey asks stale questions.
+	// In a client's first minutes, only a survey asks stale questions.
 	checks, staleQuestions, reads, watches, streams, listeners atomic.Int64
 }
 
@@ -92,6 +95,9 @@ func (m *fakeMember) Txn(ctx context.Context, request *pb.TxnRequest) (*pb.TxnRe
 func (m *fakeMember) Watch(stream pb.Watch_WatchServer) error {
 	m.watches.Add(1)
 	defer m.watches.Add(-1)
+	if m.confirmsWatches.Load() {
+		stream.Send(&pb.WatchResponse{})
+	}
 	<-stream.Context().Done()
 	return nil
 }
@@ -100,6 +106,7 @@ func (m *fakeMember) Watch(stream pb.Watch_WatchServer) error {
 func startFakes(t *testing.T, options ...ringfence.Option) (leader, follower *fakeMember, client *ringfence.Client) {
 	leader, follower = &fakeMember{id: 1}, &fakeMember{id: 2}
 	listeners := map[string]*bufconn.Listener{}
+	members := map[string]*fakeMember{address(1): leader, address(2): follower}
 	for _, member := range []*fakeMember{leader, follower} {
 		member.belief.Store(&firstTerm)
 		listener, server := bufconn.Listen(1<<20), grpc.NewServer(grpc.WaitForHandlers(true))
@@ -115,6 +122,7 @@ func startFakes(t *testing.T, options ...ringfence.Option) (leader, follower *fa
 		if listeners[to] == nil {
 			return nil, net.ErrClosed
 		}
+		members[to].connections.Add(1)
 		return listeners[to].DialContext(ctx)
 	}
 	client = must(ringfence.Connect(t.Context(), append(options, ringfence.WithoutEnvironment(),

@@ -98,6 +98,8 @@ type link struct {
 	traffic traffic
 	// bypass connects only when a ping or a renewal is stuck behind a transfer on conn.
 	bypass *grpc.ClientConn
+	// crowd connects only when the client has very many watches.
+	crowd *grpc.ClientConn
 }
 
 func (h *host) dial(target string, dial dialer, transport credentials.TransportCredentials) (*link, error) {
@@ -120,9 +122,14 @@ func (h *host) dial(target string, dial dialer, transport credentials.TransportC
 	if l.bypass, err = open(new(traffic)); err != nil {
 		return nil, err
 	}
+	if l.crowd, err = open(&l.traffic); err != nil {
+		l.bypass.Close()
+		return nil, err
+	}
 	// An idle connection stays, so that a failover doesn't wait for a handshake.
 	if l.conn, err = open(&l.traffic, grpc.WithIdleTimeout(0)); err != nil {
 		l.bypass.Close()
+		l.crowd.Close()
 		return nil, err
 	}
 	h.links = append(h.links, l)
@@ -147,6 +154,7 @@ func (l *link) forget() {
 
 func (l *link) close() {
 	l.bypass.Close()
+	l.crowd.Close()
 	l.conn.Close()
 }
 

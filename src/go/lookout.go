@@ -21,6 +21,8 @@ const (
 	graceMin, graceMax = 100 * time.Millisecond, time.Second
 	// A transfer counts as a sign of life for this long, which covers a packet that is lost twice.
 	stallMax = 700 * time.Millisecond
+	// Each connection carries a request this often. A member closes one after 620 s without any.
+	keepOpenInterval = 3 * time.Minute
 )
 
 // reportWhileSlow raises suspicions while a call that begins now is slow and young. A wait is slow
@@ -53,12 +55,16 @@ type lookout struct {
 
 // run returns when there is a reason to look for another member.
 func (l *lookout) run() {
+	keepOpen := time.Tick(keepOpenInterval)
 	for {
 		select {
 		case <-l.route.ctx.Done():
 			return
 		case <-l.router.doubts:
 			return
+		case <-keepOpen:
+			l.keepOpen()
+			continue
 		case <-l.route.suspicions:
 		case <-time.After(pingInterval):
 			// Behind a proxy, the heartbeats may come from another member than the answers.
@@ -71,6 +77,16 @@ func (l *lookout) run() {
 			return
 		}
 		sleep(l.route.ctx, time.Until(next))
+	}
+}
+
+// keepOpen uses each connection, so that a failover needn't wait for a handshake. The request also
+// replaces a connection that has broken, as when its member restarted.
+func (l *lookout) keepOpen() {
+	for _, h := range l.router.hosts {
+		for _, one := range h.links {
+			l.router.helpers.Go(func() { probe(l.route.ctx, one, one.conn, false, probeTimeout) })
+		}
 	}
 }
 

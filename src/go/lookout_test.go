@@ -158,3 +158,18 @@ func TestAnOldMemberIsAskedForHeartbeatsNowAndThen(t *testing.T) {
 		equal(t, leader.listeners.Load(), 1)
 	})
 }
+
+func TestNoConnectionIsIdleForAsLongAsAMemberAllows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, follower, _ := startFakes(t)
+		for range 6 {
+			time.Sleep(620 * time.Second / 2)
+			for _, member := range []*fakeMember{leader, follower} {
+				questions := member.staleQuestions.Swap(0)
+				equal(t, questions > 0, true)
+				atMost(t, "the questions", questions, 2)
+				equal(t, member.checks.Load(), 0)
+			}
+		}
+	})
+}

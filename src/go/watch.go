@@ -46,8 +46,7 @@ type watch struct {
 	key                []byte
 	isExact, snapshots bool
 	yield              func(Change, error) bool
-	resumes            turnstile
-	logsIn             bool
+	client             *Client
 	silence            silence
 	history            *history
 	// The first revision that the program hasn't seen, or 0 before the start.
@@ -61,7 +60,7 @@ type watch struct {
 // if the history was compacted or the cluster replaced, and the watch has no [WithSnapshot].
 func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes, logsIn: c.login != nil, silence: silence{factor: 3}}
+		w := &watch{key: []byte(prefix), yield: yield, client: c, silence: silence{factor: 3}}
 		for _, option := range options {
 			option(w)
 		}
@@ -75,7 +74,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOptio
 
 // follow reads one stream. It returns nil when the program leaves its loop.
 func (w *watch) follow(ctx context.Context, via *route) error {
-	leave := w.resumes.enter(ctx, via, w.history != nil)
+	leave := w.client.resumes.enter(ctx, via, w.history != nil)
 	defer leave()
 	if err := w.checkHistory(ctx, via); err != nil {
 		return err
@@ -83,7 +82,7 @@ func (w *watch) follow(ctx context.Context, via *route) error {
 	w.history, w.pending = via.history, Change{}
 	ctx, cut := context.WithCancel(ctx)
 	defer cut()
-	stream, err := pb.NewWatchClient(via.conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(w.client.router.streamConn(via)).Watch(ctx)
 	if err != nil {
 		return err
 	}
@@ -189,7 +188,7 @@ func (w *watch) explain(ctx context.Context, via *route, end *pb.WatchCanceled) 
 		}
 	case pb.WatchCanceled_REASON_UNAVAILABLE:
 		// A member reports a new watch's stale token as an outage.
-		if w.logsIn && strings.Contains(end.Message, "the token ") {
+		if w.client.login != nil && strings.Contains(end.Message, "the token ") {
 			return &RefusedError{Reason: "UNIDENTIFIED", Message: end.Message, code: codes.Unauthenticated}
 		}
 	case pb.WatchCanceled_REASON_INVALID:
