@@ -40,6 +40,9 @@ final class Calls {
   /** Ends when the client begins to close. */
   final Ending open = new Ending();
 
+  /** Ends one timeout after the client was made. */
+  private final Limit start;
+
   final TokenFile token;
 
   /** Null unless the client logs in by itself. */
@@ -60,6 +63,7 @@ final class Calls {
     this.login = login;
     this.timeout = timeout;
     this.isTimeoutFirm = isTimeoutFirm;
+    start = request();
     timer.setRemoveOnCancelPolicy(true);
     spawn(() -> router.run(this));
     spawn(() -> router.slowCalls.run(router.lookout));
@@ -113,6 +117,15 @@ final class Calls {
   /** Returns the limit for one request of the program. */
   Limit request() {
     return Limit.of(timeout, open);
+  }
+
+  /**
+   * Returns a limit of a part of the timeout. That time begins after the first connection, because
+   * a new JVM needs seconds of CPU time for it, which is no outage.
+   */
+  Limit brief(int divisor) throws InterruptedException {
+    router.awaitFirstRoute(start);
+    return Limit.of(timeout.dividedBy(divisor), open);
   }
 
   /** Like {@link #request}, but the default timeout waits for a transfer that progresses. */

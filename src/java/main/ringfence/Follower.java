@@ -1,5 +1,6 @@
 package ringfence;
 
+import io.grpc.Channel;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Iterator;
@@ -16,6 +17,9 @@ abstract class Follower<Q, A, T> implements Feed<T> {
 
   /** Behind a proxy, a reader checks this often whether its stream has become silent. */
   private static final Duration SILENCE_CHECK = Duration.ofMillis(250);
+
+  /** With more open calls than this, further feeds use a connection of their own. */
+  static final int SHARED_CALLS_MAX = 1000;
 
   final Queue<T> items = new ArrayDeque<>();
   private final Calls calls;
@@ -92,13 +96,9 @@ abstract class Follower<Q, A, T> implements Feed<T> {
     if (stream == null || stream.route != route) {
       dropStream();
       Q request = resume(route, request(route));
-      var next = new Stream<>(route, rpc);
+      var next = new Stream<>(route, channel(route), rpc, route.token()::headers);
       stream = next;
-      if (isStarted) {
-        calls.resumes.add(() -> next.start(request));
-      } else {
-        next.start(request);
-      }
+      calls.resumes.add(isStarted, () -> next.start(request));
     }
     try {
       A message = stream.read(route.isDirect() ? limit : limit.atMost(SILENCE_CHECK));
@@ -115,6 +115,20 @@ abstract class Follower<Q, A, T> implements Feed<T> {
       dropStream();
       throw error;
     }
+  }
+
+  /**
+   * Returns the connection for a new stream. One change can send a message to each feed, and the
+   * answers on their connection wait behind all those messages. Behind a balancer a second
+   * connection might reach another member, whose health nobody checks.
+   */
+  private Channel channel(Route route) {
+    if (!route.isDirect() || calls.router.openCalls.get() <= SHARED_CALLS_MAX) {
+      return route.link().channel;
+    }
+    // gRPC's own pauses between connections grow to two minutes.
+    route.link().crowd.resetConnectBackoff();
+    return route.link().crowd;
   }
 
   /** Returns the limit for a request beside the stream, which a short poll must not cut off. */

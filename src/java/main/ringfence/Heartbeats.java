@@ -55,7 +55,7 @@ final class Heartbeats {
     Route.Health health = route.health();
     Duration retry = RETRY;
     // Like a probe, the stream needs no token, so a stale login can't end it.
-    try (var stream = new Stream<>(route, Rpc.HEARTBEATS, Metadata::new)) {
+    try (var stream = new Stream<>(route, route.link().channel, Rpc.HEARTBEATS, Metadata::new)) {
       stream.start(ClusterHeartbeatsRequest.getDefaultInstance());
       Duration within = FIRST_WITHIN;
       long term = 0;

@@ -32,6 +32,9 @@ final class Host {
   /** The client's cluster has been at this address. */
   boolean wasOwn;
 
+  /** A lookup or a survey's request has failed here. Silence is no failure. */
+  volatile boolean hasFailed;
+
   /** A proxy here sends the calls of one connection to several members. */
   volatile boolean isBalanced;
 
@@ -102,6 +105,7 @@ final class Host {
               .toList();
       return true;
     } catch (UnknownHostException error) {
+      hasFailed = true;
       lookupProblem = "can't look up its name: " + error.getMessage();
       return false;
     }

@@ -28,6 +28,9 @@ final class Link {
   /** Connects only when a ping or a renewal is stuck behind a transfer on the channel. */
   final ManagedChannel bypass;
 
+  /** Connects only when the client has very many feeds. */
+  final ManagedChannel crowd;
+
   final String target;
 
   Link(Host host, String ip, ChannelCredentials credentials) {
@@ -38,6 +41,7 @@ final class Link {
     // An idle connection stays, so that a failover doesn't wait for a handshake.
     channel = builder().intercept(traffic).idleTimeout(365, TimeUnit.DAYS).build();
     bypass = builder().build();
+    crowd = builder().intercept(traffic).build();
   }
 
   private ManagedChannelBuilder<?> builder() {
@@ -66,6 +70,14 @@ final class Link {
     return Rpc.MEMBERS.send(via, new Metadata(), request.build(), header -> {});
   }
 
+  /**
+   * Uses the connection, so that a failover needn't wait for a handshake. The request also replaces
+   * a connection that has broken, as when its member restarted.
+   */
+  void keepOpen() {
+    ask(channel, false).orTimeout(Router.PROBE_TIMEOUT.toMillis(), TimeUnit.MILLISECONDS);
+  }
+
   /** Returns whether this is the answering member's own address, and shows no proxy. */
   boolean isDirect(ClusterMembersResponse answer) {
     var here =
@@ -78,6 +90,7 @@ final class Link {
 
   void close() {
     bypass.shutdownNow();
+    crowd.shutdownNow();
     channel.shutdownNow();
   }
 

@@ -107,8 +107,8 @@ public final class LockRequest {
     }
     Limit waiting = Limit.of(wait, client.calls.open);
     // Even the shortest wait has time for its first request, so that it gets a free lock.
-    Duration least = client.calls.timeout.dividedBy(5);
-    Limit queuing = wait.compareTo(least) > 0 ? waiting : Limit.of(least, client.calls.open);
+    Limit least = client.calls.brief(5);
+    Limit queuing = waiting.nanosLeft() > least.nanosLeft() ? waiting : least;
     return claimant().acquire(queuing, waiting, use);
   }
 

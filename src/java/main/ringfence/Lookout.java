@@ -17,6 +17,12 @@ final class Lookout {
   /** The lookout begins a check at most this often. */
   static final Duration CHECK_INTERVAL = Duration.ofMillis(200);
 
+  /**
+   * Each connection carries a request this often. A member closes one after 620 s without any. Only
+   * tests change it.
+   */
+  volatile Duration keepOpenInterval = Duration.ofMinutes(3);
+
   private final Semaphore wakeUps = new Semaphore(0);
   private final AtomicBoolean isSuspect = new AtomicBoolean();
   private final AtomicBoolean isInDoubt = new AtomicBoolean();
@@ -43,7 +49,13 @@ final class Lookout {
   /** Returns when there is a reason to look for another member. */
   void run(Router router, Route route, Survey.Finding chosen) throws InterruptedException {
     BooleanSupplier isOver = () -> isInDoubt.get() || route.ending().isOver();
+    long keptOpenAt = System.nanoTime();
     while (!isOver.getAsBoolean()) {
+      if (System.nanoTime() - keptOpenAt >= keepOpenInterval.toNanos()) {
+        keptOpenAt = System.nanoTime();
+        route.link().keepOpen();
+        router.linksBeside(route).forEach(Link::keepOpen);
+      }
       await(Limit.of(Router.PING_INTERVAL), () -> isOver.getAsBoolean() || isSuspect.get());
       // Behind a proxy, the heartbeats may come from another member than the answers.
       boolean needsPing = !route.isDirect() || !route.health().hasHeartbeats;

@@ -63,8 +63,8 @@ public final class Once {
 
   /**
    * Makes {@link #run} return false instead of waiting for another caller. In an outage, it throws
-   * after a third of the client's timeout. Use it on a scheduler's thread. It replaces {@link
-   * #withWait}.
+   * after a third of the client's timeout. A new client also waits for its first connection. Use it
+   * on a scheduler's thread. It replaces {@link #withWait}.
    */
   public Once skipIfBusy() {
     return new Once(client, name, request, keep, null);
@@ -117,8 +117,8 @@ public final class Once {
     return Optional.of(request.tryAcquire(left, Lock.Use.SCOPED).orElseThrow(this::stillRuns));
   }
 
-  private Limit brief() {
-    return client.calls.request().atMost(client.calls.timeout.dividedBy(3));
+  private Limit brief() throws InterruptedException {
+    return client.calls.brief(3);
   }
 
   private RingfenceException stillRuns() {

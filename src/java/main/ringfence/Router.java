@@ -71,6 +71,15 @@ final class Router {
     return null;
   }
 
+  /** Waits for the first route, unless there has been one or every host has failed. */
+  void awaitFirstRoute(Limit limit) throws InterruptedException {
+    while (current == null
+        && !limit.isOver()
+        && hosts.values().stream().anyMatch(host -> !host.hasFailed)) {
+      route(limit.atMost(Lookout.SLOW_AFTER));
+    }
+  }
+
   boolean hasOutage() {
     return route() == null || isSurveyStuck;
   }
@@ -112,6 +121,7 @@ final class Router {
     for (Link link : retired) {
       link.channel.awaitTermination(limit.nanosLeft(), TimeUnit.NANOSECONDS);
       link.bypass.awaitTermination(limit.nanosLeft(), TimeUnit.NANOSECONDS);
+      link.crowd.awaitTermination(limit.nanosLeft(), TimeUnit.NANOSECONDS);
     }
   }
 

@@ -1,5 +1,6 @@
 package ringfence;
 
+import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.Metadata;
 import io.grpc.Status;
@@ -30,14 +31,14 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   private volatile Long activeAt;
 
   Stream(Route route, Rpc<Q, A> rpc) {
-    this(route, rpc, route.token()::headers);
+    this(route, route.link().channel, rpc, route.token()::headers);
   }
 
-  Stream(Route route, Rpc<Q, A> rpc, Supplier<Metadata> headers) {
+  Stream(Route route, Channel channel, Rpc<Q, A> rpc, Supplier<Metadata> headers) {
     this.route = route;
     this.rpc = rpc;
     this.headers = headers;
-    call = rpc.newCall(route.link().channel);
+    call = rpc.newCall(channel);
   }
 
   /** Starts the call, unless the stream is closed. A reader may wait for it already. */

@@ -214,6 +214,7 @@ final class Survey {
     }
 
     ClusterMembersResponse note(Throwable error) {
+      link.host.hasFailed = true;
       problems.put(link.toString(), Failure.of(error).diagnose(history == null));
       return null;
     }

@@ -10,13 +10,13 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
 /**
- * Lets streams resume a few at a time. When a member stops, all watches and observers break at
- * once. If they all reopened at once, renewals would wait behind them.
+ * Lets streams open a few at a time. A program may start thousands of watches at once, and all of
+ * them break when a member stops. Writes and renewals must not wait behind them.
  */
 final class Turnstile {
   /**
-   * At most this many resuming streams wait for their first answer. Opening them takes
-   * milliseconds, and still resumes a thousand streams a second over a round trip of 100 ms.
+   * At most this many streams wait for their first answer. Opening them takes milliseconds, and
+   * still opens a thousand streams a second over a round trip of 100 ms.
    */
   private static final int RESUMING_MAX = 128;
 
@@ -38,13 +38,13 @@ final class Turnstile {
   }
 
   /** Runs the opening in its turn, which lasts until its future is done. It must not block. */
-  void add(Supplier<CompletableFuture<?>> opening) {
+  void add(boolean isResuming, Supplier<CompletableFuture<?>> opening) {
     Runnable arrive =
         () -> {
           waiting.add(opening);
           admit();
         };
-    timer.schedule(arrive, spread().toNanos(), TimeUnit.NANOSECONDS);
+    timer.schedule(arrive, isResuming ? spread().toNanos() : 0, TimeUnit.NANOSECONDS);
   }
 
   private void admit() {

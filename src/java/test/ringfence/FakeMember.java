@@ -43,7 +43,7 @@ final class FakeMember implements ClusterGrpc.AsyncService, KvGrpc.AsyncService,
   final AtomicInteger reads = new AtomicInteger();
   final AtomicInteger checks = new AtomicInteger();
 
-  /** Only a survey asks these. */
+  /** In a client's first minutes, only a survey asks these. */
   final AtomicInteger staleQuestions = new AtomicInteger();
 
   /** Counts the requests for heartbeats. */
@@ -54,6 +54,9 @@ final class FakeMember implements ClusterGrpc.AsyncService, KvGrpc.AsyncService,
   volatile Belief belief = new Belief(1, 1, 5);
 
   volatile boolean alwaysPasses;
+
+  /** The keys that each read finds. */
+  volatile RangeResponse found = RangeResponse.getDefaultInstance();
 
   /** An old member has no heartbeats. */
   volatile boolean isOld;
@@ -136,7 +139,7 @@ final class FakeMember implements ClusterGrpc.AsyncService, KvGrpc.AsyncService,
   @Override
   public void range(RangeRequest request, StreamObserver<RangeResponse> out) {
     reads.incrementAndGet();
-    answer(out, readsProceed, RangeResponse.newBuilder().setHeader(header())::build);
+    answer(out, readsProceed, found.toBuilder().setHeader(header())::build);
   }
 
   @Override

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.grpc.ConnectivityState;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -57,6 +58,35 @@ class LookoutTest {
     var reader = new FutureTask<>(() -> client.kv().list("key"));
     new Thread(reader).start();
     return reader;
+  }
+
+  @Test
+  void idleClientKeepsUsingEachConnection() throws Exception {
+    client.calls.router.lookout.keepOpenInterval = Duration.ZERO;
+    for (FakeMember member : List.of(leader, follower)) {
+      // A survey's questions come with checks, so only a stretch without those counts.
+      int checks;
+      do {
+        checks = member.checks.get();
+        int questions = member.staleQuestions.get();
+        until(() -> member.staleQuestions.get() > questions + 1);
+      } while (member.checks.get() != checks);
+    }
+    assertEquals(0, client.calls.router.openCalls.get());
+  }
+
+  @Test
+  void onlyVeryManyFeedsGetSecondConnection() throws Exception {
+    Router router = client.calls.router;
+    client.watch("key").open();
+    assertEquals(ConnectivityState.IDLE, router.route(Limit.until()).link().crowd.getState(false));
+    for (int feeds = 0; feeds < Follower.SHARED_CALLS_MAX; feeds++) {
+      client.watch("key").open();
+    }
+    // After a move, only the next feed connects.
+    while (router.route(Limit.until()).link().crowd.getState(false) != ConnectivityState.READY) {
+      client.watch("key").open();
+    }
   }
 
   @Test
