@@ -242,6 +242,7 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     import.kill().await.unwrap();
     // The switch must finish even though the source is idle. That is hard, because etcd sends
     // nothing to a watch that starts after etcd's newest revision.
-    let ended = here.objects(&switch).await;
+    assert_eq!(here.fails(1, &switch).await["error"], "INCOMPLETE", "the long key is missing");
+    let ended = here.objects(&[&switch[..], &["--allow-incomplete"]].concat()).await;
     assert_eq!(ended.last().unwrap()["event"], "switched");
 }

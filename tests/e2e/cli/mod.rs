@@ -6,6 +6,7 @@ mod fencing;
 mod hints;
 mod holding;
 mod imports;
+mod imports_whole;
 mod inputs;
 mod local_cluster;
 mod once;

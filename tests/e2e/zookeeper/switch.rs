@@ -2,7 +2,8 @@
 
 use ringfence_harness::{
     TestCluster,
-    cli::Cli,
+    cli::{Cli, next},
+    wait::within,
     zookeeper::{Zk, create},
 };
 use ringfence_zookeeper_wire::{
@@ -33,4 +34,20 @@ async fn a_switch_is_refused_while_a_client_of_the_source_holds_a_lock() {
     assert!(cli.text(&switch).await.contains("the import is complete"));
     let copied = Zk::open(&target, 1).await.call(Request::GetAcl { path: "/app".into() }).await;
     assert!(matches!(&copied, Ok(Response::Acl(acl, _)) if *acl == entries), "{copied:?}");
+}
+
+#[tokio::test]
+async fn a_switch_ends_by_comparing_the_cluster_with_the_source() {
+    let (source, target) = tokio::join!(TestCluster::of(cluster(1)), TestCluster::of(cluster(1).name("target")));
+    let mut old = Zk::open(&source, 1).await;
+    let persistent = ["/app", "/app/a", "/app/a/b"].map(|path| create(path, "data", PERSISTENT));
+    old.all(persistent).await;
+    old.all([create("/app/lock", "", EPHEMERAL)]).await;
+    let (cli, from) = (Cli::of(&target), format!("{}/app", source.node(1).zookeeper_address().unwrap()));
+    let (mut import, mut lines) = cli.start(&["import", "zookeeper", "--from", &from, "--switch"]);
+    while next(&mut lines).await["event"] != "waiting" {}
+    cli.text(&["kv", "delete", "zk/app/a/b"]).await;
+    old.all([Request::CloseSession]).await;
+    assert!(within("the import to end", import.wait()).await.unwrap().success());
+    assert_eq!(cli.text(&["kv", "get", "zk/app/a/b", "--raw"]).await, "data");
 }

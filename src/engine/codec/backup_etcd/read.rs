@@ -11,7 +11,7 @@ use prost::Message;
 use ringfence_bolt::{Database, Layout};
 use ringfence_core::{
     Command, KeyVersion, Mode, Revision, SessionId, SessionKind, State,
-    access::{Role, User},
+    access::{AccessChange, Role, User},
     levels::{LEVEL_ETCD, file_format},
     limits,
     snapshot::{self, Claim, Header, Record, Session, Trailer},
@@ -26,6 +26,8 @@ use crate::{backup, record_from};
 
 /// Maximum bytes of a key in an error message.
 const SHOWN_BYTES_MAX: usize = 200;
+/// Maximum number of keys, users or roles that an error message names.
+const NAMED_MAX: usize = 10;
 
 /// The result of reading a snapshot.
 pub struct Restored {
@@ -129,11 +131,10 @@ impl Keys {
         State::restore(all).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// Refuses the snapshot if a key exceeds Ringfence's limits, since a restore must not drop
-    /// data.
-    fn check(&self) -> io::Result<()> {
+    /// Names each key that exceeds Ringfence's limits, with the limit.
+    fn unfit(&self) -> impl Iterator<Item = String> {
         let value_bytes_max = limits::at(LEVEL_ETCD).value_bytes_max;
-        let what_is_wrong = |stored: &KeyValue| match (stored.key.len(), stored.value.len()) {
+        let what_is_wrong = move |stored: &KeyValue| match (stored.key.len(), stored.value.len()) {
             (bytes, _) if bytes > limits::KEY_BYTES_MAX => {
                 Some(format!("it has {bytes} bytes, and a key has {} at most", limits::KEY_BYTES_MAX))
             }
@@ -143,11 +144,10 @@ impl Keys {
             _ if stored.lease < 0 => Some("the id of its lease is negative".to_owned()),
             _ => None,
         };
-        let mut wrong = self.living.values().filter_map(|stored| Some((stored, what_is_wrong(stored)?)));
-        let Some((first, why)) = wrong.next() else { return Ok(()) };
-        let key = first.key.get(..SHOWN_BYTES_MAX).unwrap_or(&first.key).escape_ascii();
-        let what = format!("{} keys can't be restored. The first one is \"{key}\": {why}", 1 + wrong.count());
-        Err(io::Error::new(io::ErrorKind::InvalidInput, what))
+        self.living.values().filter_map(move |stored| {
+            let key = stored.key.get(..SHOWN_BYTES_MAX).unwrap_or(&stored.key).escape_ascii();
+            what_is_wrong(stored).map(|why| format!("the key \"{key}\": {why}"))
+        })
     }
 
     /// Finds the lock and election keys of etcd clients, and returns them as claims. Such a key is
@@ -188,7 +188,8 @@ impl Keys {
 
 /// Builds the state from a snapshot that etcd wrote: adds its leases, users and roles to the keys.
 fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Result<Restored> {
-    keys.check()?;
+    let access = Access::read(database)?;
+    refuse_unfit(access.unfit.iter().cloned().chain(keys.unfit()))?;
     // etcd's snapshot has no timestamp, so use the current time.
     let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64);
     let mut leases = BTreeMap::new();
@@ -215,7 +216,6 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
             connection: 0,
         })
     });
-    let access = Access::read(database)?;
     let header = Header {
         format: snapshot::FORMAT,
         revision: keys.revision,
@@ -236,6 +236,18 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
     Ok(Restored { header, state, without_password: access.without_password })
 }
 
+/// Refuses the snapshot if a part exceeds Ringfence's limits, since a restore must not drop data.
+fn refuse_unfit(mut unfit: impl Iterator<Item = String>) -> io::Result<()> {
+    let named = Vec::from_iter(unfit.by_ref().take(NAMED_MAX));
+    let more = match unfit.count() {
+        _ if named.is_empty() => return Ok(()),
+        0 => String::new(),
+        more => format!("; and {more} more"),
+    };
+    let what = format!("these parts exceed Ringfence's limits: {}{more}", named.join("; "));
+    Err(io::Error::new(io::ErrorKind::InvalidInput, what))
+}
+
 /// The users and roles in an etcd snapshot.
 #[derive(Default)]
 struct Access {
@@ -243,9 +255,17 @@ struct Access {
     revision: u64,
     records: Vec<Record>,
     without_password: Vec<String>,
+    /// Names each user and role that exceeds Ringfence's limits, with the limit.
+    unfit: Vec<String>,
 }
 
 impl Access {
+    fn check(&mut self, kind: &str, name: &str, change: AccessChange) {
+        if let Err(refusal) = Command::ChangeAccess(change).check(LEVEL_ETCD) {
+            self.unfit.push(format!("the {kind} {name:?}: {refusal}"));
+        }
+    }
+
     fn read(database: &mut Database<impl Read + Seek>) -> io::Result<Self> {
         let mut access = Self::default();
         database.for_each(bucket::AUTH, |name, value| {
@@ -273,11 +293,16 @@ impl Access {
                 access.without_password.push(name.clone());
             }
             let granted = granted.into_iter().filter(|role| roles.contains_key(role)).collect();
-            users.push(Record::User(User { name, password: Bytes::new(), roles: granted }.into()));
+            let user = User { name, password: Bytes::new(), roles: granted };
+            access.check("user", &user.name, AccessChange::PutUser(user.clone()));
+            users.push(Record::User(user.into()));
             Ok(())
         })?;
         if !users.is_empty() || roles.len() > 1 {
-            access.records = roles.into_values().map(|role| Record::Role(Role::from(role).into())).collect();
+            for role in roles.into_values().map(Role::from) {
+                access.check("role", &role.name, AccessChange::PutRole(role.clone()));
+                access.records.push(Record::Role(role.into()));
+            }
             access.records.extend(users);
         }
         Ok(access)

@@ -65,6 +65,12 @@ impl Txn {
         self
     }
 
+    /// Returns the operations that run if the comparisons hold (`succeeded`), or if they don't. A
+    /// transaction's results are in the same order.
+    pub fn branch(&self, succeeded: bool) -> &[Op] {
+        if succeeded { &self.then } else { &self.otherwise }
+    }
+
     /// Whether both branches only read.
     pub(super) fn only_reads(&self) -> bool {
         self.then.iter().chain(&self.otherwise).all(|op| match op {

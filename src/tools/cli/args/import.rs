@@ -22,6 +22,9 @@ Examples:
 
 You can interrupt an import and repeat it: it compares all keys, and copies the missing ones. With --switch it takes over from a
 running import. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
+It ends by comparing both sides, and fails with INCOMPLETE if the cluster refuses any key.
+
+Keys keep their order by creation. Their versions begin again at 1; `ringfenced restore` of a snapshot keeps those too.
 
 Until the switch, the keys belong to the import, which deletes keys that etcd doesn't have. So it refuses a cluster that has keys, unless you give --replace.
 
@@ -64,6 +67,9 @@ pub struct EtcdArgs {
     /// End the import once all keys are copied. Refused while programs still write to etcd.
     #[arg(long)]
     pub switch: bool,
+    /// Switch even if some keys couldn't be copied.
+    #[arg(long, requires = "switch")]
+    pub allow_incomplete: bool,
     /// Replace the cluster's keys with the keys from etcd.
     #[arg(long)]
     pub replace: bool,

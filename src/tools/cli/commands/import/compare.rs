@@ -1,10 +1,10 @@
 //! Makes the cluster's keys equal to the keys in etcd: reads both sides in key order, and writes
-//! the differences.
+//! the differences. It creates the missing keys last, in etcd's [order](super::order).
 //!
 //! The result doesn't depend on earlier attempts, so an import can restart at any time.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringfence_etcd_proto::etcdserverpb::RangeRequest;
@@ -12,15 +12,19 @@ use ringfence_etcd_proto::mvccpb::KeyValue;
 
 use super::error::ImportError;
 use super::mark;
+use super::order::Order;
 use super::report::Compared;
 use super::server::Member;
-use super::writer::{Put, Writer, name_of_claim};
+use super::writer::Writer;
 
 /// A page holds about `PAGE_BYTES`, and at most `PAGE_KEYS_MAX` keys. Pages are large because etcd
 /// counts all remaining keys for every page, which makes many small pages expensive.
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_MAX: i64 = 10_000;
 const FIRST_PAGE_KEYS: i64 = 16;
+
+const VERSIONS: &str = "versions, which begin again at 1, and the order of the keys' last changes. Keys keep their \
+                        order by creation. `ringfenced restore` of etcd's snapshot keeps all three";
 
 /// The range of keys to copy, in etcd's `key` and `range_end` form.
 #[derive(Clone)]
@@ -61,11 +65,12 @@ struct Keys<'a> {
     rest: Option<Scope>,
     read: VecDeque<KeyValue>,
     page: i64,
+    keeps: fn(&KeyValue) -> bool,
 }
 
 impl<'a> Keys<'a> {
-    fn new(member: &'a Member, scope: Scope) -> Self {
-        Self { member, rest: Some(scope), read: VecDeque::new(), page: FIRST_PAGE_KEYS }
+    fn new(member: &'a Member, scope: Scope, keeps: fn(&KeyValue) -> bool) -> Self {
+        Self { member, rest: Some(scope), read: VecDeque::new(), page: FIRST_PAGE_KEYS, keeps }
     }
 
     async fn next(&mut self) -> Result<Option<KeyValue>, ImportError> {
@@ -80,7 +85,7 @@ impl<'a> Keys<'a> {
             let fitting = PAGE_BYTES * answer.kvs.len() / bytes.max(1);
             self.page = i64::try_from(fitting).unwrap_or(PAGE_KEYS_MAX).clamp(1, PAGE_KEYS_MAX);
             self.read = answer.kvs.into();
-            self.read.retain(|kv| kv.key != mark::KEY);
+            self.read.retain(|kv| (self.keeps)(kv));
         }
         Ok(self.read.pop_front())
     }
@@ -89,14 +94,11 @@ impl<'a> Keys<'a> {
 /// Compares all keys once.
 pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> Result<Compared, ImportError> {
     let (total, revision) = scope.count(etcd).await?;
-    let refused_before = writer.report.refusals();
+    let (refused_before, written_before) = (writer.report.begin_comparison(), writer.written);
     let mut done = Compared { revision, ..Compared::default() };
-    let mut claims = Claims::default();
-    // Writes may be reordered during the comparison, because an incomplete copy doesn't match
-    // etcd's state at any revision anyway.
-    writer.keeps_order = false;
-    let mut here = Keys::new(writer.cluster, scope.clone());
-    let mut there = Keys::new(etcd, scope.clone());
+    let mut by_creation = Order::default();
+    let mut here = Keys::new(writer.cluster, scope.clone(), |kv| kv.key != mark::KEY);
+    let mut there = Keys::new(etcd, scope.clone(), |_| true);
     let (mut ours, mut theirs) = (here.next().await?, there.next().await?);
     loop {
         let order = match (&ours, &theirs) {
@@ -106,7 +108,9 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
             (Some(ours), Some(theirs)) => ours.key.cmp(&theirs.key),
         };
         let copy = if order.is_le() { std::mem::replace(&mut ours, here.next().await?) } else { None };
-        let original = if order.is_ge() { std::mem::replace(&mut theirs, there.next().await?) } else { None };
+        let mut original = if order.is_ge() { std::mem::replace(&mut theirs, there.next().await?) } else { None };
+        // Only the watch sees all keys that are created during the comparison, and their order.
+        done.has_newer |= original.take_if(|original| original.create_revision > revision).is_some();
         match (copy, original) {
             (Some(copy), None) => {
                 done.deleted += 1;
@@ -114,13 +118,12 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
             }
             (copy, Some(original)) => {
                 done.keys += 1;
-                match name_of_claim(&original) {
-                    Some(name) => claims.add(name, original, copy),
-                    None if copy.is_some_and(|copy| is_same(&copy, &original)) => {}
-                    None => match writer.put(original).await? {
-                        Put::Given => done.written += 1,
-                        Put::Gone => done.keys -= 1,
-                    },
+                if original.version > 1 {
+                    writer.report.left_out(VERSIONS)?;
+                }
+                by_creation.add(&original, copy.as_ref());
+                if copy.is_some_and(|copy| (copy.value, copy.lease) != (original.value.clone(), original.lease)) {
+                    writer.put(original, false).await?;
                 }
             }
             (None, None) => {}
@@ -128,51 +131,11 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
         writer.report.compared(done.keys, total);
     }
     writer.flush().await?;
-    writer.keeps_order = true;
-    done.written += claims.write(writer).await?;
-    writer.flush().await?;
+    let gone = by_creation.write(etcd, writer).await?;
     done.refused = writer.report.refusals() - refused_before;
-    done.keys = done.keys.saturating_sub(done.refused);
-    done.written = done.written.saturating_sub(done.refused);
+    done.keys = done.keys.saturating_sub(done.refused + gone);
+    done.written = writer.written - written_before;
     Ok(done)
-}
-
-fn is_same(copy: &KeyValue, original: &KeyValue) -> bool {
-    (&copy.value, copy.lease) == (&original.value, original.lease)
-}
-
-/// The claims (owners and waiters) of each lock, by the lock's name. Each pair is etcd's key and
-/// the cluster's copy, if there is one.
-#[derive(Default)]
-struct Claims(BTreeMap<Bytes, Vec<(KeyValue, Option<KeyValue>)>>);
-
-impl Claims {
-    fn add(&mut self, name: Bytes, original: KeyValue, copy: Option<KeyValue>) {
-        self.0.entry(name).or_default().push((original, copy));
-    }
-
-    /// Writes each lock's claims in queue order. If a claim is at the wrong position in the
-    /// cluster's queue, that claim and all later claims are recreated.
-    async fn write(self, writer: &mut Writer<'_>) -> Result<u64, ImportError> {
-        let mut written = 0;
-        for mut queue in self.0.into_values() {
-            queue.sort_by_key(|(original, _)| original.create_revision);
-            let mut last = Some(0);
-            for (original, copy) in queue {
-                let made = copy.as_ref().map(|copy| copy.create_revision);
-                last = made.filter(|made| last.is_some_and(|last| last < *made));
-                if last.is_some() && copy.as_ref().is_some_and(|copy| is_same(copy, &original)) {
-                    continue;
-                }
-                if last.is_none() && copy.is_some() {
-                    writer.delete(original.key.clone()).await?;
-                }
-                writer.put(original).await?;
-                written += 1;
-            }
-        }
-        Ok(written)
-    }
 }
 
 #[cfg(test)]

@@ -61,20 +61,24 @@ impl Progress {
         if self.caught_up.get_or_insert_with(Instant::now).elapsed() < SETTLE_TIMEOUT {
             return Ok(false);
         }
-        let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "etcd's keys still change");
-        let step = "stop the programs that write them, and run the command again: the import resumes where it stopped";
-        Err(failure.next(step).into())
+        Err(still_written())
     }
 }
 
-/// Copies all changes from this revision on.
+pub fn still_written() -> ImportError {
+    let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "etcd's keys still change");
+    let step = "stop the programs that write them, and run the command again: the import resumes where it stopped";
+    failure.next(step).into()
+}
+
+/// Copies all changes from this revision on, and returns their number.
 pub async fn follow(
     etcd: &Member,
     scope: &Scope,
     from: i64,
     writer: &mut Writer<'_>,
     until: Until,
-) -> Result<(), ImportError> {
+) -> Result<u64, ImportError> {
     let (asking, asked) = mpsc::unbounded();
     let ask = |what| {
         // Ignore a send error: if the stream has ended, the next receive reports it.
@@ -96,13 +100,14 @@ pub async fn follow(
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress =
         Progress { complete: from - 1, newest, newest_before: newest, changed: Instant::now(), caught_up: None };
+    let mut changes = 0;
     loop {
         tokio::select! {
             biased;
             _ = polls.tick() => {
                 writer.mark.check(writer.cluster).await?;
                 if until == Until::Quiet && progress.is_quiet()? {
-                    return Ok(());
+                    return Ok(changes);
                 }
                 progress.newest_before = progress.newest;
                 progress.newest = etcd.revision().await?;
@@ -121,6 +126,7 @@ pub async fn follow(
                     writer.flush().await?;
                     let refused = writer.report.refusals() - refusals;
                     progress.complete = progress.complete.max(copied.complete);
+                    changes += copied.changes;
                     if copied.changes > 0 {
                         progress.changed = Instant::now();
                     }
@@ -171,7 +177,8 @@ async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, 
         match kind {
             _ if kv.key == mark::KEY => {}
             EventType::Put => {
-                writer.put(kv).await?;
+                let is_new = kv.version == 1;
+                writer.put(kv, is_new).await?;
             }
             EventType::Delete => writer.delete(kv.key).await?,
         }

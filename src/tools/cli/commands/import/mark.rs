@@ -45,20 +45,23 @@ impl Mark {
         if found.is_some_and(|mark| mark.mod_revision == self.0) { Ok(()) } else { Err(ImportError::Replaced) }
     }
 
-    /// Applies the operations in one revision. Returns false if another import has taken over.
+    /// Applies the operations in one revision. Returns false if another import has taken over, or
+    /// if the key `after` doesn't exist.
     ///
     /// # Errors
     /// The cluster's gRPC error, unclassified.
-    pub async fn guard(self, cluster: &Member, ops: Vec<Op>) -> Result<bool, tonic::Status> {
-        let compare = Compare {
-            result: CompareResult::Equal.into(),
+    pub async fn guard(self, cluster: &Member, after: Option<&Bytes>, ops: Vec<Op>) -> Result<bool, tonic::Status> {
+        let compare = |key, result: CompareResult, revision| Compare {
+            result: result.into(),
             target: CompareTarget::Mod.into(),
-            key: Bytes::from_static(KEY),
-            target_union: Some(TargetUnion::ModRevision(self.0)),
+            key,
+            target_union: Some(TargetUnion::ModRevision(revision)),
             ..Compare::default()
         };
+        let is_own = compare(Bytes::from_static(KEY), CompareResult::Equal, self.0);
+        let exists = after.map(|key| compare(key.clone(), CompareResult::Greater, 0));
         let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect();
-        let txn = TxnRequest { compare: vec![compare], success, failure: Vec::new() };
+        let txn = TxnRequest { compare: [is_own].into_iter().chain(exists).collect(), success, failure: Vec::new() };
         Ok(cluster.kv().txn(txn).await?.into_inner().succeeded)
     }
 
@@ -66,7 +69,7 @@ impl Mark {
     /// clients.
     pub async fn remove(self, cluster: &Member) -> Result<(), ImportError> {
         let delete = DeleteRangeRequest { key: Bytes::from_static(KEY), ..DeleteRangeRequest::default() };
-        match self.guard(cluster, vec![Op::RequestDeleteRange(delete)]).await {
+        match self.guard(cluster, None, vec![Op::RequestDeleteRange(delete)]).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ImportError::Replaced),
             Err(status) => Err(ImportError::of("the cluster", &status)),

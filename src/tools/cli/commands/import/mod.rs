@@ -9,6 +9,7 @@
 //! 2. It raises the cluster's revision above etcd's revision (`revisions`).
 //! 3. It compares all keys (`compare`), and writes the differences (`writer`).
 //! 4. It copies each later change (`follow`).
+//! 5. To switch, it compares all keys until both sides are equal.
 //!
 //! Meanwhile the import renews the copied leases (`leases`). After a failure, it compares all keys
 //! again.
@@ -20,6 +21,7 @@ mod error;
 mod follow;
 mod leases;
 mod mark;
+mod order;
 mod report;
 mod revisions;
 mod server;
@@ -36,10 +38,10 @@ use ringfence_tls::Connector;
 use self::attempts::{CONNECT_TIMEOUT, connector, repeat};
 use self::compare::{Scope, compare};
 use self::error::ImportError;
-use self::follow::{Until, follow};
+use self::follow::{Until, follow, still_written};
 use self::leases::Leases;
 use self::mark::Mark;
-use self::report::Report;
+use self::report::{Compared, Report};
 use self::server::{Auth, Member, Server};
 use self::writer::Writer;
 use super::access::read_password;
@@ -50,6 +52,9 @@ use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, escape};
 use crate::tokens;
+
+/// How often a switch copies etcd's last changes, before it gives up.
+const ROUNDS_MAX: usize = 3;
 
 /// Runs an `import` subcommand.
 pub async fn run(context: &Context, command: ImportCommand) -> Done {
@@ -70,7 +75,12 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
         report: Report::new(context.output, "keys"),
         args,
     };
-    let words = "all keys are here, and etcd no longer changes: start the writers with the new endpoints";
+    let words = match import.args.allow_incomplete {
+        true => {
+            "all keys but the refused ones are here, and etcd no longer changes: start the writers with the new endpoints"
+        }
+        false => "all keys are here, and etcd no longer changes: start the writers with the new endpoints",
+    };
     repeat(import.args.switch, &import.report, words, async |mark| import.attempt(mark).await).await
 }
 
@@ -104,8 +114,11 @@ impl Import {
         let copied = async {
             let compared = compare(&etcd, &self.scope, &mut writer).await?;
             self.report.copied(&compared, leases.count())?;
-            let until = if self.args.switch { Until::Quiet } else { Until::Stopped };
-            follow(&etcd, &self.scope, compared.revision + 1, &mut writer, until).await?;
+            if !self.args.switch {
+                return follow(&etcd, &self.scope, compared.revision + 1, &mut writer, Until::Stopped).await.map(drop);
+            }
+            let last = self.settle(&etcd, compared, &mut writer).await?;
+            self.refuse_incomplete(&last)?;
             // Renew all leases, so that clients have a full TTL to move to the cluster.
             leases.renew(true).await?;
             mark.remove(&cluster).await
@@ -115,6 +128,38 @@ impl Import {
             done = copied => done,
             error = leases.keep() => Err(error),
         }
+    }
+
+    /// Copies etcd's last changes. Returns a comparison that has found both sides equal, and has
+    /// seen every change up to the moment when etcd was quiet.
+    async fn settle(
+        &self,
+        etcd: &Member,
+        mut last: Compared,
+        writer: &mut Writer<'_>,
+    ) -> Result<Compared, ImportError> {
+        for _ in 0..ROUNDS_MAX {
+            let changes = follow(etcd, &self.scope, last.revision + 1, writer, Until::Quiet).await?;
+            if changes > 0 || !last.found_equal() {
+                last = compare(etcd, &self.scope, writer).await?;
+            }
+            if last.found_equal() {
+                return Ok(last);
+            }
+            self.report.copied(&last, writer.leases.count())?;
+        }
+        Err(still_written())
+    }
+
+    fn refuse_incomplete(&self, Compared { keys, refused, .. }: &Compared) -> Result<(), Failure> {
+        if *refused == 0 || self.args.allow_incomplete {
+            return Ok(());
+        }
+        let named = self.report.name_refused(*refused);
+        let why = format!("{refused} of etcd's {} keys couldn't be copied: {named}", keys + refused);
+        let step = "keep the writers on etcd. Fix the causes listed above and run the command again, or accept them \
+                    with --allow-incomplete";
+        Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step))
     }
 
     /// Writes the marker key that reserves the cluster's keys. Fails if clients or another import

@@ -21,6 +21,15 @@ pub struct Compared {
     pub deleted: u64,
     /// The number of etcd's keys that the cluster refused.
     pub refused: u64,
+    /// Whether etcd has created keys during the comparison.
+    pub has_newer: bool,
+}
+
+impl Compared {
+    /// Whether both sides were equal already, apart from the refused keys.
+    pub fn found_equal(&self) -> bool {
+        self.written + self.deleted == 0 && !self.has_newer
+    }
 }
 
 /// How often the terminal's progress line is redrawn, and how often a permanent log line is
@@ -31,6 +40,8 @@ const LINE_PERIOD: Duration = Duration::from_secs(10);
 const REFUSED_MAX: usize = 10_000;
 /// Maximum bytes of a refused key to show in text output.
 const SHOWN_MAX: usize = 200;
+/// Maximum number of refused keys that an error message names.
+const NAMED_MAX: usize = 10;
 
 pub struct Report {
     output: Output,
@@ -47,17 +58,19 @@ struct State {
     /// The number of times that the cluster refused a key.
     refusals: u64,
     refused: BTreeMap<Vec<u8>, String>,
+    /// The first keys that were refused since the last comparison began.
+    named: Vec<String>,
     left_out: BTreeSet<String>,
 }
 
 impl Report {
     pub fn new(output: Output, items: &'static str) -> Self {
         let now = Instant::now();
-        let (refused, left_out) = (BTreeMap::new(), BTreeSet::new());
+        let (refused, named, left_out) = Default::default();
         Self {
             output,
             items,
-            state: RefCell::new(State { shown: now, said: now, changes: 0, refusals: 0, refused, left_out }),
+            state: RefCell::new(State { shown: now, said: now, changes: 0, refusals: 0, refused, named, left_out }),
         }
     }
 
@@ -104,7 +117,7 @@ impl Report {
     /// Reports that all keys are copied as of the comparison's revision.
     pub fn copied(&self, compared: &Compared, leases: usize) -> Result<(), Failure> {
         self.clear_progress();
-        let Compared { revision, keys, written, deleted, refused } = *compared;
+        let Compared { revision, keys, written, deleted, refused, .. } = *compared;
         let object = || {
             let object = Object::new().field("event", "copied").field("revision", revision).field("keys", keys);
             object.field("written", written).field("deleted", deleted).field("leases", leases).field("refused", refused)
@@ -115,6 +128,18 @@ impl Report {
                 "{keys} keys and {leases} leases are here, as of etcd's revision {revision} ({written} written, {deleted} deleted{kept_out})"
             )
         })
+    }
+
+    /// Forgets the names of refused keys, and returns [`Report::refusals`].
+    pub fn begin_comparison(&self) -> u64 {
+        self.state.borrow_mut().named.clear();
+        self.refusals()
+    }
+
+    /// Names the first of the `count` keys that the last comparison has found refused.
+    pub fn name_refused(&self, count: u64) -> String {
+        let named = &self.state.borrow().named;
+        named.join(", ") + if count > named.len() as u64 { ", and more" } else { "" }
     }
 
     /// The number of times that the cluster has refused a key so far.
@@ -147,6 +172,13 @@ impl Report {
     pub fn refused(&self, key: &[u8], why: &str) -> Result<(), ImportError> {
         let state = &mut *self.state.borrow_mut();
         state.refusals += 1;
+        let begins = || match key.get(..SHOWN_MAX) {
+            Some(begins) => escape(begins) + "…",
+            None => escape(key),
+        };
+        if state.named.len() < NAMED_MAX {
+            state.named.push(begins());
+        }
         let refused = &mut state.refused;
         if refused.get(key).is_some_and(|reported| reported == why) {
             return Ok(());
@@ -156,10 +188,6 @@ impl Report {
         }
         self.clear_progress();
         let object = || Object::new().field("event", "refused").bytes("key", key).field("reason", why);
-        let begins = || match key.get(..SHOWN_MAX) {
-            Some(begins) => escape(begins) + "…",
-            None => escape(key),
-        };
         self.output.either(object, || format!("can't be copied: {}: {}", begins(), escape(why.as_bytes())))?;
         Ok(())
     }

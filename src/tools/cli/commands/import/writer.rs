@@ -1,10 +1,13 @@
 //! Writes the copied keys in batches, and reports the keys that the cluster refuses.
+//!
+//! Programs keep queues in the order of their keys' create revisions. So keys that etcd created in
+//! different revisions go into different transactions, which must be applied in order. Many of them
+//! are in flight at once, and each requires that a key exists which the one before it creates.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use futures::future::{FutureExt, LocalBoxFuture};
-use futures::stream::{FuturesOrdered, StreamExt};
+use futures::future::join_all;
 use ringfence_etcd_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use ringfence_etcd_proto::etcdserverpb::request_op::Request as Op;
 use ringfence_etcd_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
@@ -13,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::error::ImportError;
 use super::leases::{Binding, Leases};
-use super::mark::Mark;
+use super::mark::{self, Mark};
 use super::report::Report;
 use super::server::Member;
 
@@ -22,24 +25,31 @@ use super::server::Member;
 const OPS_MAX: usize = 128;
 const BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of transactions in flight when the order of the writes doesn't matter.
-const UNDERWAY_MAX: usize = 8;
+/// Limits for the transactions that wait or are in flight. They stay well below the calls and bytes
+/// that a member queues for one connection.
+const BATCHES_MAX: usize = 512;
+const QUEUED_BYTES_MAX: usize = 8 << 20;
 
-/// The cluster's maximum key length. In etcd, a key may be as long as a whole request.
+/// The cluster's limits, which its refusals through etcd's API don't name.
 const KEY_BYTES_MAX: usize = 4096;
+const VALUE_BYTES_MAX: usize = 3 << 19;
+const LEASE_KEYS_MAX: usize = 10_000;
 
-/// Batches changes into transactions. Changes of the same key are always written in order.
+/// Batches changes into transactions, and writes these in order.
 pub struct Writer<'a> {
     pub cluster: &'a Member,
     pub mark: Mark,
     pub leases: &'a Leases<'a>,
     pub report: &'a Report,
-    /// Whether changes of different keys must also be written in order.
-    pub keeps_order: bool,
-    pending: Pending,
-    underway: FuturesOrdered<LocalBoxFuture<'a, Result<(), ImportError>>>,
-    /// The keys of each transaction in flight.
-    keys_underway: VecDeque<BTreeSet<Bytes>>,
+    /// The number of puts that the cluster has applied.
+    pub written: u64,
+    batches: VecDeque<Batch>,
+    /// The keys and the bytes of all batches. No key occurs twice.
+    keys: BTreeSet<Bytes>,
+    bytes: usize,
+    /// The number of batches to send at once. It shrinks when batches fail, because each failure
+    /// also fails the batches behind it.
+    window: usize,
 }
 
 /// The outcome of a put.
@@ -51,130 +61,153 @@ pub enum Put {
     Gone,
 }
 
+/// The operations of one transaction.
 #[derive(Default)]
-struct Pending {
+struct Batch {
     ops: Vec<Op>,
-    keys: BTreeSet<Bytes>,
     bytes: usize,
+    /// The first key that the batch creates.
+    creation: Option<Creation>,
+}
+
+struct Creation {
+    key: Bytes,
+    /// The key's create revision in etcd.
+    revision: i64,
+    is_claim: bool,
+}
+
+impl Batch {
+    fn has_room(&self, bytes: usize, creation: Option<&Creation>) -> bool {
+        // The cluster accepts only one new claim of a lock in a transaction.
+        let keeps_order = (self.creation.as_ref().zip(creation))
+            .is_none_or(|(first, next)| first.revision == next.revision && !next.is_claim);
+        keeps_order && self.ops.len() < OPS_MAX && self.bytes + bytes <= BYTES_MAX
+    }
 }
 
 impl<'a> Writer<'a> {
     pub fn new(cluster: &'a Member, mark: Mark, leases: &'a Leases<'a>, report: &'a Report) -> Self {
-        let (underway, keys_underway) = (FuturesOrdered::new(), VecDeque::new());
-        Self { cluster, mark, leases, report, keeps_order: true, pending: Pending::default(), underway, keys_underway }
+        let (batches, keys) = Default::default();
+        Self { cluster, mark, leases, report, written: 0, batches, keys, bytes: 0, window: 1 }
     }
 
-    /// Writes one of etcd's keys to the cluster, bound to the same lease.
-    pub async fn put(&mut self, from: KeyValue) -> Result<Put, ImportError> {
-        if from.key.len() > KEY_BYTES_MAX {
-            let why = format!("a key has {KEY_BYTES_MAX} bytes at most, and this one {}", from.key.len());
-            self.report.refused(&from.key, &why)?;
-            return Ok(Put::Given);
-        }
-        match self.leases.have(from.lease).await? {
+    /// Writes one of etcd's keys to the cluster, bound to the same lease. `is_new` says that the
+    /// cluster lacks the key.
+    pub async fn put(&mut self, from: KeyValue, is_new: bool) -> Result<Put, ImportError> {
+        let binding = match flaw(&from) {
+            Some(why) => Binding::Refused(why),
+            None => self.leases.have(from.lease).await?,
+        };
+        match binding {
             Binding::Possible => {}
-            Binding::Refused(why) => {
-                self.report.refused(&from.key, &why)?;
-                return Ok(Put::Given);
-            }
+            Binding::Refused(why) => return self.report.refused(&from.key, &why).map(|()| Put::Given),
             Binding::Ended => return Ok(Put::Gone),
         }
         let bytes = from.key.len() + from.value.len();
         let is_claim = name_of_claim(&from).is_some();
-        let put = PutRequest { key: from.key.clone(), value: from.value, lease: from.lease, ..PutRequest::default() };
-        if !is_claim {
-            self.add(from.key, Op::RequestPut(put), bytes).await?;
-            return Ok(Put::Given);
-        }
-        // A lock's queue is ordered by revision, so write each claim in a separate transaction to
-        // keep the order.
-        self.flush().await?;
-        self.add(from.key, joining(put), bytes).await?;
-        self.flush().await?;
+        let creation = is_new.then(|| Creation { key: from.key.clone(), revision: from.create_revision, is_claim });
+        let put = PutRequest { key: from.key, value: from.value, lease: from.lease, ..PutRequest::default() };
+        self.add(if is_claim { joining(put) } else { Op::RequestPut(put) }, bytes, creation).await?;
         Ok(Put::Given)
     }
 
     pub async fn delete(&mut self, key: Bytes) -> Result<(), ImportError> {
-        let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let bytes = key.len();
-        self.add(key, Op::RequestDeleteRange(delete), bytes).await
+        self.add(Op::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }), bytes, None).await
     }
 
-    async fn add(&mut self, key: Bytes, op: Op, bytes: usize) -> Result<(), ImportError> {
-        let pending = &self.pending;
-        if pending.keys.contains(&key) || self.keys_underway.iter().any(|keys| keys.contains(&key)) {
+    async fn add(&mut self, op: Op, bytes: usize, creation: Option<Creation>) -> Result<(), ImportError> {
+        let key = key(&op);
+        if self.keys.contains(&key) || self.batches.len() == BATCHES_MAX || self.bytes + bytes > QUEUED_BYTES_MAX {
             self.flush().await?;
-        } else if pending.ops.len() == OPS_MAX || pending.bytes + bytes > BYTES_MAX {
-            self.begin().await?;
         }
-        self.pending.ops.push(op);
-        self.pending.keys.insert(key);
-        self.pending.bytes += bytes;
+        let mut batch = self.batches.pop_back_if(|last| last.has_room(bytes, creation.as_ref())).unwrap_or_default();
+        batch.ops.push(op);
+        batch.bytes += bytes;
+        batch.creation = batch.creation.or(creation);
+        self.batches.push_back(batch);
+        self.keys.insert(key);
+        self.bytes += bytes;
         Ok(())
-    }
-
-    /// Sends the batched transaction. Earlier transactions may still be in flight.
-    async fn begin(&mut self) -> Result<(), ImportError> {
-        let Pending { ops, keys, .. } = std::mem::take(&mut self.pending);
-        if ops.is_empty() {
-            return Ok(());
-        }
-        let most = if self.keeps_order { 1 } else { UNDERWAY_MAX };
-        while self.underway.len() >= most {
-            self.end_one().await?;
-        }
-        self.underway.push_back(write(self.cluster, self.mark, self.report, ops).boxed_local());
-        self.keys_underway.push_back(keys);
-        // Futures are lazy, so poll once to send the transaction.
-        match self.underway.next().now_or_never().flatten() {
-            Some(written) => {
-                self.keys_underway.pop_front();
-                written
-            }
-            None => Ok(()),
-        }
-    }
-
-    async fn end_one(&mut self) -> Result<(), ImportError> {
-        let written = self.underway.next().await;
-        self.keys_underway.pop_front();
-        written.unwrap_or(Ok(()))
     }
 
     /// Waits until all changes are written.
     pub async fn flush(&mut self) -> Result<(), ImportError> {
-        self.begin().await?;
-        while !self.underway.is_empty() {
-            self.end_one().await?;
+        while !self.batches.is_empty() {
+            self.send().await?;
+        }
+        self.keys.clear();
+        self.bytes = 0;
+        Ok(())
+    }
+
+    /// Sends the first batches at once, and removes those that are done, which is at least one.
+    async fn send(&mut self) -> Result<(), ImportError> {
+        let created = self.batches.iter().map_while(|batch| Some(Some(&batch.creation.as_ref()?.key)));
+        let chain = self.batches.iter().zip([None].into_iter().chain(created)).take(self.window);
+        let answers = join_all(chain.map(|(batch, after)| self.mark.guard(self.cluster, after, batch.ops.clone())));
+        let answers = answers.await;
+        if let Some(status) = answers.iter().find_map(|answer| answer.as_ref().err().filter(|it| !is_about_keys(it))) {
+            return Err(ImportError::of("the cluster", status));
+        }
+        let done = answers.iter().take_while(|answer| matches!(answer, Ok(true))).count();
+        self.window = if done == answers.len() { self.window.max(2 * done) } else { (2 * done).max(1) };
+        if done > 0 {
+            self.written += self.batches.drain(..done).flat_map(|batch| batch.ops).filter(is_put).count() as u64;
+            return Ok(());
+        }
+        let ops = self.batches.pop_front().unwrap_or_default().ops;
+        // If the cluster refuses one of several operations, write them one by one, so that the
+        // acceptable ones succeed.
+        let answers = match answers.first() {
+            Some(Err(_)) if ops.len() > 1 => {
+                join_all(ops.iter().map(|op| self.mark.guard(self.cluster, None, vec![op.clone()]))).await
+            }
+            _ => answers,
+        };
+        for (op, answer) in ops.iter().zip(answers) {
+            match answer {
+                Ok(true) => self.written += u64::from(is_put(op)),
+                Ok(false) => return Err(ImportError::Replaced),
+                Err(status) if is_about_keys(&status) => self.report.refused(&key(op), &explain(op, &status))?,
+                Err(status) => return Err(ImportError::of("the cluster", &status)),
+            }
         }
         Ok(())
     }
 }
 
-/// Writes these operations in one transaction. If the cluster refuses the transaction, writes the
-/// operations one by one, and reports the refused keys.
-async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> Result<(), ImportError> {
-    match mark.guard(cluster, ops.clone()).await {
-        Ok(true) => return Ok(()),
-        Ok(false) => return Err(ImportError::Replaced),
-        Err(status) if !is_about_keys(&status) => return Err(ImportError::of("the cluster", &status)),
-        Err(status) if ops.len() == 1 => {
-            return report.refused(&ops.first().map(key).unwrap_or_default(), status.message());
+fn is_put(op: &Op) -> bool {
+    !matches!(op, Op::RequestDeleteRange(_))
+}
+
+/// Returns why the cluster can't store a key, if the key alone shows that.
+fn flaw(kv: &KeyValue) -> Option<String> {
+    match (kv.key.len(), kv.value.len()) {
+        (bytes, _) if bytes > KEY_BYTES_MAX => {
+            Some(format!("a key has {KEY_BYTES_MAX} bytes at most, and this one {bytes}"))
         }
-        Err(_) => {}
-    }
-    // The cluster refuses at least one operation. Write the operations one by one, so that the
-    // acceptable ones succeed.
-    for op in ops {
-        let key = key(&op);
-        match mark.guard(cluster, vec![op]).await {
-            Ok(true) => {}
-            Ok(false) => return Err(ImportError::Replaced),
-            Err(status) if is_about_keys(&status) => report.refused(&key, status.message())?,
-            Err(status) => return Err(ImportError::of("the cluster", &status)),
+        (_, bytes) if bytes > VALUE_BYTES_MAX => {
+            Some(format!("a value has {VALUE_BYTES_MAX} bytes at most, and this one {bytes}"))
         }
+        _ if kv.key == mark::KEY => Some("the import uses this key itself".to_owned()),
+        _ => None,
     }
-    Ok(())
+}
+
+/// Names the limit behind a refusal of an operation that has no [`flaw`].
+fn explain(op: &Op, status: &Status) -> String {
+    let is_limit = status.message().contains("too large");
+    match op {
+        Op::RequestPut(put) if is_limit && put.lease != 0 => {
+            format!("a lease has {LEASE_KEYS_MAX} keys at most, and its lease {:x} has more", put.lease)
+        }
+        Op::RequestTxn(_) if is_limit => format!(
+            "a lock has a name of 1024 bytes and a value of 64 KiB at most, and its lease {LEASE_KEYS_MAX} keys"
+        ),
+        _ => status.message().to_owned(),
+    }
 }
 
 /// Whether the cluster refuses the key itself, so that a retry can't succeed.
@@ -192,7 +225,7 @@ fn key(op: &Op) -> Bytes {
 }
 
 /// Returns the lock's name if the key is a claim: named `NAME/LEASE`, and bound to that lease.
-pub fn name_of_claim(kv: &KeyValue) -> Option<Bytes> {
+fn name_of_claim(kv: &KeyValue) -> Option<Bytes> {
     let slash = kv.key.iter().rposition(|&byte| byte == b'/').filter(|_| kv.lease > 0)?;
     (kv.key[slash + 1..] == *format!("{:x}", kv.lease).as_bytes()).then(|| kv.key.slice(..slash))
 }

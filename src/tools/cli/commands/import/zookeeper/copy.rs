@@ -167,6 +167,19 @@ impl<'a> Copier<'a> {
         self.finish().await
     }
 
+    /// Fails unless the cluster still has exactly the nodes that the last walk has left there. A
+    /// walk skips the nodes that haven't changed in the source, so it misses those changed here.
+    pub async fn verify(&mut self) -> Result<(), ImportError> {
+        // This fails if a client has written a node.
+        let client = self.mark.writer().await?.client();
+        let mut missing = BTreeSet::from_iter(self.stored.keys().map(String::as_str));
+        nodes::list(client, self.root, |all| all, |path, _| _ = missing.remove(path)).await?;
+        match missing.first() {
+            Some(first) => Err(ImportError::Transient(format!("the copy of {first} was deleted in the cluster"))),
+            None => Ok(()),
+        }
+    }
+
     async fn finish(&mut self) -> Result<Counts, ImportError> {
         self.delete_gone().await?;
         self.mark.rest(self.source.connection.zxid).await?;

@@ -214,6 +214,7 @@ impl Import<'_> {
         if counts.refused > 0 && counts.unchecked > 0 && !self.args.allow_ephemeral {
             return Err(may_be_held(&counts).into());
         }
+        copier.verify().await?;
         copier.mark.remove().await
     }
 
