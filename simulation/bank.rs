@@ -255,6 +255,9 @@ pub const EXPECTED: &[Expected] = expected! {
     ReplyOfAnotherRequest, Default, false, ["durability", "one_effect", "linearizable_keys"];
     StallCounted, Disk, true, ["stalls"];
     RequestsNotMerged, Disk, true, ["lag"];
+    RefusedLoginLooksLikeOutage, Default, false, ["last_words"];
+    ForbiddenWatchFallsSilent, Default, false, ["last_words"];
+    RecheckSeesExpiry, Default, false, ["bystanders"];
 };
 
 /// Returns the expected result for a mistake.

@@ -378,11 +378,14 @@ pub struct Caller {
     pub principal: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub rules: u64,
+    /// Level 6.
+    #[prost(bool, tag = "3")]
+    pub is_machine: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
@@ -400,6 +403,43 @@ pub mod access_change {
         DeleteRole(::prost::alloc::string::String),
         #[prost(bool, tag = "5")]
         Enforce(bool),
+        /// Level 6.
+        #[prost(message, tag = "6")]
+        AddPassword(super::UserPassword),
+        #[prost(string, tag = "7")]
+        RetirePassword(::prost::alloc::string::String),
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserPassword {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// A hash.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub password: ::prost::bytes::Bytes,
+}
+/// The revision of the rules at which some callers last lost a right.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Revocation {
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    #[prost(oneof = "revocation::Revoked", tags = "1, 2, 3")]
+    pub revoked: ::core::option::Option<revocation::Revoked>,
+}
+/// Nested message and enum types in `Revocation`.
+pub mod revocation {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Revoked {
+        #[prost(message, tag = "1")]
+        Everybody(super::Blank),
+        /// All callers that are no users.
+        #[prost(message, tag = "2")]
+        Strangers(super::Blank),
+        #[prost(string, tag = "3")]
+        User(::prost::alloc::string::String),
     }
 }
 #[allow(clippy::all)]
@@ -1659,7 +1699,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1698,6 +1738,11 @@ pub mod state_record {
         /// Level 5. The calls of the preceding claim; backups don't have them.
         #[prost(message, tag = "13")]
         Calls(super::Calls),
+        /// Level 6. Backups don't have these.
+        #[prost(message, tag = "14")]
+        OldPassword(super::UserPassword),
+        #[prost(message, tag = "15")]
+        Revocation(super::Revocation),
     }
 }
 #[allow(clippy::all)]

@@ -2251,6 +2251,9 @@ pub struct AccessUser {
     /// A user without a password can identify itself only with a certificate or a JWT.
     #[prost(bool, tag = "3")]
     pub has_password: bool,
+    /// The user's former password still counts: see AccessPutUserRequest.keep_old_password.
+    #[prost(bool, tag = "4")]
+    pub has_old_password: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2301,6 +2304,13 @@ pub struct AccessPutUserRequest {
     /// change only the password.
     #[prost(string, optional, tag = "8")]
     pub present_password: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `password` alone: the present password and its tokens stay valid beside the new one. Fails
+    /// if the user has two other passwords. It needs feature level 6, and older members ignore it.
+    #[prost(bool, tag = "9")]
+    pub keep_old_password: bool,
+    /// Alone: ends the password that `keep_old_password` has kept, and its tokens. It needs level 6.
+    #[prost(bool, tag = "10")]
+    pub retire_old_password: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7074,493 +7084,6 @@ pub mod lock_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// At most 256 KiB; a larger message ends the stream with REQUEST_TOO_LARGE. Send large requests as
-/// separate calls.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelineRequest {
-    /// At most 1024.
-    #[prost(message, repeated, tag = "1")]
-    pub calls: ::prost::alloc::vec::Vec<PipelinedCall>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelinedCall {
-    /// Chosen by the client. It must differ from the ids of all unanswered calls.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The call fails with DEADLINE_EXCEEDED after this many milliseconds; 0 means no limit.
-    #[prost(uint32, tag = "2")]
-    pub timeout_ms: u32,
-    /// The call's trace, in the format of the `traceparent` header (W3C Trace Context); empty for
-    /// none.
-    #[prost(string, tag = "14")]
-    pub traceparent: ::prost::alloc::string::String,
-    #[prost(
-        oneof = "pipelined_call::Call",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15"
-    )]
-    pub call: ::core::option::Option<pipelined_call::Call>,
-}
-/// Nested message and enum types in `PipelinedCall`.
-pub mod pipelined_call {
-    #[allow(clippy::all)]
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Call {
-        /// Cancels the call with this id, which then gets no answer. It is not an error if that call was
-        /// just answered.
-        #[prost(message, tag = "3")]
-        Cancel(super::PipelineCancel),
-        #[prost(message, tag = "4")]
-        Range(super::RangeRequest),
-        #[prost(message, tag = "5")]
-        Put(super::PutRequest),
-        #[prost(message, tag = "6")]
-        Delete(super::DeleteRequest),
-        #[prost(message, tag = "7")]
-        Txn(super::TxnRequest),
-        #[prost(message, tag = "8")]
-        Acquire(super::LockAcquireRequest),
-        #[prost(message, tag = "9")]
-        TryAcquire(super::LockTryAcquireRequest),
-        #[prost(message, tag = "10")]
-        Release(super::LockReleaseRequest),
-        #[prost(message, tag = "11")]
-        Validate(super::LockValidateRequest),
-        #[prost(message, tag = "12")]
-        Campaign(super::ElectionCampaignRequest),
-        #[prost(message, tag = "13")]
-        Members(super::ClusterMembersRequest),
-        #[prost(message, tag = "15")]
-        AcquireAll(super::LockAcquireAllRequest),
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelineCancel {}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelineResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub answers: ::prost::alloc::vec::Vec<PipelinedAnswer>,
-    /// True if the member is stopping; see Open.
-    #[prost(bool, tag = "2")]
-    pub closing: bool,
-    /// Only on a link: why the member ends the link while calls are unanswered.
-    #[prost(message, optional, tag = "3")]
-    pub end: ::core::option::Option<PipelinedStatus>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelinedAnswer {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(
-        oneof = "pipelined_answer::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
-    )]
-    pub answer: ::core::option::Option<pipelined_answer::Answer>,
-}
-/// Nested message and enum types in `PipelinedAnswer`.
-pub mod pipelined_answer {
-    #[allow(clippy::all)]
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Answer {
-        #[prost(message, tag = "2")]
-        Status(super::PipelinedStatus),
-        #[prost(message, tag = "3")]
-        Range(super::RangeResponse),
-        #[prost(message, tag = "4")]
-        Put(super::PutResponse),
-        #[prost(message, tag = "5")]
-        Delete(super::DeleteResponse),
-        #[prost(message, tag = "6")]
-        Txn(super::TxnResponse),
-        #[prost(message, tag = "7")]
-        Acquire(super::LockAcquireResponse),
-        #[prost(message, tag = "8")]
-        Release(super::LockReleaseResponse),
-        #[prost(message, tag = "9")]
-        Validate(super::LockValidateResponse),
-        #[prost(message, tag = "10")]
-        Campaign(super::ElectionCampaignResponse),
-        /// Nothing was changed; send the request as a separate call. Either its response is too large
-        /// for a shared stream, or this member doesn't support the call in a pipeline.
-        #[prost(message, tag = "11")]
-        Alone(super::PipelineAlone),
-        #[prost(message, tag = "12")]
-        Members(super::ClusterMembersResponse),
-        #[prost(message, tag = "13")]
-        AcquireAll(super::LockAcquireAllResponse),
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelineAlone {}
-/// The error of a failed call, with the fields of a gRPC status.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelinedStatus {
-    /// A gRPC code, 1 to 16.
-    #[prost(uint32, tag = "1")]
-    pub code: u32,
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// A google.rpc.Status, as in `grpc-status-details-bin`.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub details: ::prost::bytes::Bytes,
-}
-/// Generated client implementations.
-pub mod pipeline_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Carries many calls of the other services on one stream. A call then costs part of a message,
-    /// instead of a stream with its own headers and trailers. Each call has the same meaning and errors
-    /// as in its own service.
-    ///
-    /// Calls run concurrently, and are answered as they finish. If you need an order, wait for one
-    /// answer before you send the next call. If the stream breaks, unanswered calls may or may not have
-    /// taken effect.
-    #[derive(Debug, Clone)]
-    pub struct PipelineClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl PipelineClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> PipelineClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PipelineClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            PipelineClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Deprecated over gRPC: make separate calls, or use a link, as the Rust client does. Members
-        /// still serve it for existing clients, and links use its messages.
-        ///
-        /// A member runs at most 2048 calls of one stream at a time, and refuses more with OVERLOADED. If
-        /// a call reuses the id of an unanswered one, the stream ends with INVALID_ARGUMENT.
-        ///
-        /// A stopping member sets `closing`, and refuses later calls with STOPPING. The client should then
-        /// close its side.
-        ///
-        /// A link is a plain connection to the client port that carries the same messages. The client
-        /// begins with the bytes `RFLINK`, 2, `C`, and the member replies with the same. Each message
-        /// follows its length, in four big-endian bytes. With TLS, the client asks for the ALPN protocol
-        /// `ringfence-link`. A message without calls is a ping, which the member answers at once, with an
-        /// empty message if it has nothing else to send. The member closes a link after 20 seconds of
-        /// silence from the client, or when the client closes its side. So close your side only after all
-        /// calls are answered.
-        pub async fn open(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::PipelineRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::PipelineResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Pipeline/Open",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.v1.Pipeline", "Open"));
-            self.inner.streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod pipeline_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with PipelineServer.
-    #[async_trait]
-    pub trait Pipeline: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Open method.
-        type OpenStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::PipelineResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Deprecated over gRPC: make separate calls, or use a link, as the Rust client does. Members
-        /// still serve it for existing clients, and links use its messages.
-        ///
-        /// A member runs at most 2048 calls of one stream at a time, and refuses more with OVERLOADED. If
-        /// a call reuses the id of an unanswered one, the stream ends with INVALID_ARGUMENT.
-        ///
-        /// A stopping member sets `closing`, and refuses later calls with STOPPING. The client should then
-        /// close its side.
-        ///
-        /// A link is a plain connection to the client port that carries the same messages. The client
-        /// begins with the bytes `RFLINK`, 2, `C`, and the member replies with the same. Each message
-        /// follows its length, in four big-endian bytes. With TLS, the client asks for the ALPN protocol
-        /// `ringfence-link`. A message without calls is a ping, which the member answers at once, with an
-        /// empty message if it has nothing else to send. The member closes a link after 20 seconds of
-        /// silence from the client, or when the client closes its side. So close your side only after all
-        /// calls are answered.
-        async fn open(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::PipelineRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::OpenStream>, tonic::Status>;
-    }
-    /// Carries many calls of the other services on one stream. A call then costs part of a message,
-    /// instead of a stream with its own headers and trailers. Each call has the same meaning and errors
-    /// as in its own service.
-    ///
-    /// Calls run concurrently, and are answered as they finish. If you need an order, wait for one
-    /// answer before you send the next call. If the stream breaks, unanswered calls may or may not have
-    /// taken effect.
-    #[derive(Debug)]
-    pub struct PipelineServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> PipelineServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for PipelineServer<T>
-    where
-        T: Pipeline,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/ringfence.v1.Pipeline/Open" => {
-                    #[allow(non_camel_case_types)]
-                    struct OpenSvc<T: Pipeline>(pub Arc<T>);
-                    impl<
-                        T: Pipeline,
-                    > tonic::server::StreamingService<super::PipelineRequest>
-                    for OpenSvc<T> {
-                        type Response = super::PipelineResponse;
-                        type ResponseStream = T::OpenStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PipelineRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pipeline>::open(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = OpenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for PipelineServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ringfence.v1.Pipeline";
-    impl<T> tonic::server::NamedService for PipelineServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionOpenRequest {
@@ -8489,6 +8012,506 @@ pub mod session_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "ringfence.v1.Session";
     impl<T> tonic::server::NamedService for SessionServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// At most 256 KiB; a larger message ends the stream with REQUEST_TOO_LARGE. Send large requests as
+/// separate calls.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelineRequest {
+    /// At most 1024.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<PipelinedCall>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelinedCall {
+    /// Chosen by the client. It must differ from the ids of all unanswered calls.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The call fails with DEADLINE_EXCEEDED after this many milliseconds; 0 means no limit.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
+    /// The call's trace, in the format of the `traceparent` header (W3C Trace Context); empty for
+    /// none.
+    #[prost(string, tag = "14")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(
+        oneof = "pipelined_call::Call",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18"
+    )]
+    pub call: ::core::option::Option<pipelined_call::Call>,
+}
+/// Nested message and enum types in `PipelinedCall`.
+pub mod pipelined_call {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Call {
+        /// Cancels the call with this id, which then gets no answer. It is not an error if that call was
+        /// just answered.
+        #[prost(message, tag = "3")]
+        Cancel(super::PipelineCancel),
+        #[prost(message, tag = "4")]
+        Range(super::RangeRequest),
+        #[prost(message, tag = "5")]
+        Put(super::PutRequest),
+        #[prost(message, tag = "6")]
+        Delete(super::DeleteRequest),
+        #[prost(message, tag = "7")]
+        Txn(super::TxnRequest),
+        #[prost(message, tag = "8")]
+        Acquire(super::LockAcquireRequest),
+        #[prost(message, tag = "9")]
+        TryAcquire(super::LockTryAcquireRequest),
+        #[prost(message, tag = "10")]
+        Release(super::LockReleaseRequest),
+        #[prost(message, tag = "11")]
+        Validate(super::LockValidateRequest),
+        #[prost(message, tag = "12")]
+        Campaign(super::ElectionCampaignRequest),
+        #[prost(message, tag = "13")]
+        Members(super::ClusterMembersRequest),
+        #[prost(message, tag = "15")]
+        AcquireAll(super::LockAcquireAllRequest),
+        /// Members before version 0.9.0 answer this and the next two calls with `alone`.
+        #[prost(message, tag = "16")]
+        OpenSession(super::SessionOpenRequest),
+        #[prost(message, tag = "17")]
+        RenewOnce(super::SessionRenewRequest),
+        #[prost(message, tag = "18")]
+        CloseSession(super::SessionCloseRequest),
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelineCancel {}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelineResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<PipelinedAnswer>,
+    /// True if the member is stopping; see Open.
+    #[prost(bool, tag = "2")]
+    pub closing: bool,
+    /// Only on a link: why the member ends the link while calls are unanswered.
+    #[prost(message, optional, tag = "3")]
+    pub end: ::core::option::Option<PipelinedStatus>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelinedAnswer {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(
+        oneof = "pipelined_answer::Answer",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+    )]
+    pub answer: ::core::option::Option<pipelined_answer::Answer>,
+}
+/// Nested message and enum types in `PipelinedAnswer`.
+pub mod pipelined_answer {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Answer {
+        #[prost(message, tag = "2")]
+        Status(super::PipelinedStatus),
+        #[prost(message, tag = "3")]
+        Range(super::RangeResponse),
+        #[prost(message, tag = "4")]
+        Put(super::PutResponse),
+        #[prost(message, tag = "5")]
+        Delete(super::DeleteResponse),
+        #[prost(message, tag = "6")]
+        Txn(super::TxnResponse),
+        #[prost(message, tag = "7")]
+        Acquire(super::LockAcquireResponse),
+        #[prost(message, tag = "8")]
+        Release(super::LockReleaseResponse),
+        #[prost(message, tag = "9")]
+        Validate(super::LockValidateResponse),
+        #[prost(message, tag = "10")]
+        Campaign(super::ElectionCampaignResponse),
+        /// Nothing was changed; send the request as a separate call. Either its response is too large
+        /// for a shared stream, or this member doesn't support the call in a pipeline.
+        #[prost(message, tag = "11")]
+        Alone(super::PipelineAlone),
+        #[prost(message, tag = "12")]
+        Members(super::ClusterMembersResponse),
+        #[prost(message, tag = "13")]
+        AcquireAll(super::LockAcquireAllResponse),
+        #[prost(message, tag = "14")]
+        OpenSession(super::SessionOpenResponse),
+        #[prost(message, tag = "15")]
+        RenewOnce(super::SessionRenewResponse),
+        #[prost(message, tag = "16")]
+        CloseSession(super::SessionCloseResponse),
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelineAlone {}
+/// The error of a failed call, with the fields of a gRPC status.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelinedStatus {
+    /// A gRPC code, 1 to 16.
+    #[prost(uint32, tag = "1")]
+    pub code: u32,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// A google.rpc.Status, as in `grpc-status-details-bin`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub details: ::prost::bytes::Bytes,
+}
+/// Generated client implementations.
+pub mod pipeline_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Carries many calls of the other services on one stream. A call then costs part of a message,
+    /// instead of a stream with its own headers and trailers. Each call has the same meaning and errors
+    /// as in its own service.
+    ///
+    /// Calls run concurrently, and are answered as they finish. If you need an order, wait for one
+    /// answer before you send the next call. If the stream breaks, unanswered calls may or may not have
+    /// taken effect.
+    #[derive(Debug, Clone)]
+    pub struct PipelineClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl PipelineClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> PipelineClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PipelineClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PipelineClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Deprecated over gRPC: make separate calls, or use a link, as the Rust client does. Members
+        /// still serve it for existing clients, and links use its messages.
+        ///
+        /// A member runs at most 2048 calls of one stream at a time, and refuses more with OVERLOADED. If
+        /// a call reuses the id of an unanswered one, the stream ends with INVALID_ARGUMENT.
+        ///
+        /// A stopping member sets `closing`, and refuses later calls with STOPPING. The client should then
+        /// close its side.
+        ///
+        /// A link is a plain connection to the client port that carries the same messages. The client
+        /// begins with the bytes `RFLINK`, 2, `C`, and the member replies with the same. Each message
+        /// follows its length, in four big-endian bytes. With TLS, the client asks for the ALPN protocol
+        /// `ringfence-link`. A message without calls is a ping, which the member answers at once, with an
+        /// empty message if it has nothing else to send. The member closes a link after 20 seconds of
+        /// silence from the client, or when the client closes its side. So close your side only after all
+        /// calls are answered.
+        pub async fn open(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PipelineRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PipelineResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Pipeline/Open",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.Pipeline", "Open"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod pipeline_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with PipelineServer.
+    #[async_trait]
+    pub trait Pipeline: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Open method.
+        type OpenStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PipelineResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Deprecated over gRPC: make separate calls, or use a link, as the Rust client does. Members
+        /// still serve it for existing clients, and links use its messages.
+        ///
+        /// A member runs at most 2048 calls of one stream at a time, and refuses more with OVERLOADED. If
+        /// a call reuses the id of an unanswered one, the stream ends with INVALID_ARGUMENT.
+        ///
+        /// A stopping member sets `closing`, and refuses later calls with STOPPING. The client should then
+        /// close its side.
+        ///
+        /// A link is a plain connection to the client port that carries the same messages. The client
+        /// begins with the bytes `RFLINK`, 2, `C`, and the member replies with the same. Each message
+        /// follows its length, in four big-endian bytes. With TLS, the client asks for the ALPN protocol
+        /// `ringfence-link`. A message without calls is a ping, which the member answers at once, with an
+        /// empty message if it has nothing else to send. The member closes a link after 20 seconds of
+        /// silence from the client, or when the client closes its side. So close your side only after all
+        /// calls are answered.
+        async fn open(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PipelineRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::OpenStream>, tonic::Status>;
+    }
+    /// Carries many calls of the other services on one stream. A call then costs part of a message,
+    /// instead of a stream with its own headers and trailers. Each call has the same meaning and errors
+    /// as in its own service.
+    ///
+    /// Calls run concurrently, and are answered as they finish. If you need an order, wait for one
+    /// answer before you send the next call. If the stream breaks, unanswered calls may or may not have
+    /// taken effect.
+    #[derive(Debug)]
+    pub struct PipelineServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> PipelineServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for PipelineServer<T>
+    where
+        T: Pipeline,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ringfence.v1.Pipeline/Open" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenSvc<T: Pipeline>(pub Arc<T>);
+                    impl<
+                        T: Pipeline,
+                    > tonic::server::StreamingService<super::PipelineRequest>
+                    for OpenSvc<T> {
+                        type Response = super::PipelineResponse;
+                        type ResponseStream = T::OpenStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PipelineRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Pipeline>::open(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for PipelineServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ringfence.v1.Pipeline";
+    impl<T> tonic::server::NamedService for PipelineServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

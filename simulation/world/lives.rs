@@ -322,6 +322,7 @@ impl World {
         let name = if matches!(server.setup, Setup::Restored { .. }) { RESTORED } else { "simulated" };
         let mut settings = Settings::new(name, id, address(id, CLIENT_PORT), address(id, PEER_PORT), place);
         settings.join = server.join;
+        settings.trusted_network = ringfence_server::config::TrustedNetwork::All;
         settings.members = (1..=u64::from(plan.servers)).map(member).collect();
         settings.node.heartbeat_ms = plan.heartbeat_ms;
         settings.node.election_timeout_ms_min = plan.election_timeout_ms_min;

@@ -157,7 +157,7 @@ impl World {
         self.recorder().break_assumptions();
         let (index, mut state) = replica.state();
         let rules = state.read(&InForce).unwrap_or_default().rules;
-        let by = (rules > 0).then(|| Caller { principal: String::new(), rules });
+        let by = (rules > 0).then(|| Caller::new("", rules));
         let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("misapplied", "wrong"))], ..Txn::default() });
         state.apply(&Entry { requests: vec![Request { by, ..put.into() }], ..Entry::default() });
         drop(effects::take());

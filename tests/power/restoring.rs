@@ -134,6 +134,7 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
         others: Vec::new(),
         revision_jump: Some(REVISION_JUMP),
         skips_missing: false,
+        closes: false,
     };
     recording.note(Note::Begun);
     restore::restore(backup, &data, &founding)?;

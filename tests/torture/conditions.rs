@@ -115,6 +115,7 @@ impl Conditions {
     /// If a file can't be written.
     pub fn build(&self, builder: Builder, servers: u8) -> Result<Cluster> {
         let numeric = net::members(servers);
+        let builder = builder.environment("RINGFENCE_TRUSTED_NETWORK", "all");
         if !self.all.contains(&Condition::Lookups) {
             return Ok(builder.members(numeric).build()?);
         }

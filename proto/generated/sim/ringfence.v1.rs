@@ -1697,6 +1697,9 @@ pub struct AccessUser {
     /// A user without a password can identify itself only with a certificate or a JWT.
     #[prost(bool, tag = "3")]
     pub has_password: bool,
+    /// The user's former password still counts: see AccessPutUserRequest.keep_old_password.
+    #[prost(bool, tag = "4")]
+    pub has_old_password: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessRole {
@@ -1744,6 +1747,13 @@ pub struct AccessPutUserRequest {
     /// change only the password.
     #[prost(string, optional, tag = "8")]
     pub present_password: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `password` alone: the present password and its tokens stay valid beside the new one. Fails
+    /// if the user has two other passwords. It needs feature level 6, and older members ignore it.
+    #[prost(bool, tag = "9")]
+    pub keep_old_password: bool,
+    /// Alone: ends the password that `keep_old_password` has kept, and its tokens. It needs level 6.
+    #[prost(bool, tag = "10")]
+    pub retire_old_password: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessDeleteUserRequest {
@@ -5012,357 +5022,6 @@ pub mod lock_server {
         const NAME: &'static str = "ringfence.v1.Lock";
     }
 }
-/// At most 256 KiB; a larger message ends the stream with REQUEST_TOO_LARGE. Send large requests as
-/// separate calls.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelineRequest {
-    /// At most 1024.
-    #[prost(message, repeated, tag = "1")]
-    pub calls: ::prost::alloc::vec::Vec<PipelinedCall>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelinedCall {
-    /// Chosen by the client. It must differ from the ids of all unanswered calls.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The call fails with DEADLINE_EXCEEDED after this many milliseconds; 0 means no limit.
-    #[prost(uint32, tag = "2")]
-    pub timeout_ms: u32,
-    /// The call's trace, in the format of the `traceparent` header (W3C Trace Context); empty for
-    /// none.
-    #[prost(string, tag = "14")]
-    pub traceparent: ::prost::alloc::string::String,
-    #[prost(
-        oneof = "pipelined_call::Call",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15"
-    )]
-    pub call: ::core::option::Option<pipelined_call::Call>,
-}
-/// Nested message and enum types in `PipelinedCall`.
-pub mod pipelined_call {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Call {
-        /// Cancels the call with this id, which then gets no answer. It is not an error if that call was
-        /// just answered.
-        #[prost(message, tag = "3")]
-        Cancel(super::PipelineCancel),
-        #[prost(message, tag = "4")]
-        Range(super::RangeRequest),
-        #[prost(message, tag = "5")]
-        Put(super::PutRequest),
-        #[prost(message, tag = "6")]
-        Delete(super::DeleteRequest),
-        #[prost(message, tag = "7")]
-        Txn(super::TxnRequest),
-        #[prost(message, tag = "8")]
-        Acquire(super::LockAcquireRequest),
-        #[prost(message, tag = "9")]
-        TryAcquire(super::LockTryAcquireRequest),
-        #[prost(message, tag = "10")]
-        Release(super::LockReleaseRequest),
-        #[prost(message, tag = "11")]
-        Validate(super::LockValidateRequest),
-        #[prost(message, tag = "12")]
-        Campaign(super::ElectionCampaignRequest),
-        #[prost(message, tag = "13")]
-        Members(super::ClusterMembersRequest),
-        #[prost(message, tag = "15")]
-        AcquireAll(super::LockAcquireAllRequest),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelineCancel {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelineResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub answers: ::prost::alloc::vec::Vec<PipelinedAnswer>,
-    /// True if the member is stopping; see Open.
-    #[prost(bool, tag = "2")]
-    pub closing: bool,
-    /// Only on a link: why the member ends the link while calls are unanswered.
-    #[prost(message, optional, tag = "3")]
-    pub end: ::core::option::Option<PipelinedStatus>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PipelinedAnswer {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(
-        oneof = "pipelined_answer::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
-    )]
-    pub answer: ::core::option::Option<pipelined_answer::Answer>,
-}
-/// Nested message and enum types in `PipelinedAnswer`.
-pub mod pipelined_answer {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Answer {
-        #[prost(message, tag = "2")]
-        Status(super::PipelinedStatus),
-        #[prost(message, tag = "3")]
-        Range(super::RangeResponse),
-        #[prost(message, tag = "4")]
-        Put(super::PutResponse),
-        #[prost(message, tag = "5")]
-        Delete(super::DeleteResponse),
-        #[prost(message, tag = "6")]
-        Txn(super::TxnResponse),
-        #[prost(message, tag = "7")]
-        Acquire(super::LockAcquireResponse),
-        #[prost(message, tag = "8")]
-        Release(super::LockReleaseResponse),
-        #[prost(message, tag = "9")]
-        Validate(super::LockValidateResponse),
-        #[prost(message, tag = "10")]
-        Campaign(super::ElectionCampaignResponse),
-        /// Nothing was changed; send the request as a separate call. Either its response is too large
-        /// for a shared stream, or this member doesn't support the call in a pipeline.
-        #[prost(message, tag = "11")]
-        Alone(super::PipelineAlone),
-        #[prost(message, tag = "12")]
-        Members(super::ClusterMembersResponse),
-        #[prost(message, tag = "13")]
-        AcquireAll(super::LockAcquireAllResponse),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelineAlone {}
-/// The error of a failed call, with the fields of a gRPC status.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PipelinedStatus {
-    /// A gRPC code, 1 to 16.
-    #[prost(uint32, tag = "1")]
-    pub code: u32,
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// A google.rpc.Status, as in `grpc-status-details-bin`.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub details: ::prost::bytes::Bytes,
-}
-/// Generated client implementations.
-pub mod pipeline_client {
-    #![allow(unused_variables, dead_code, missing_docs)]
-    use tonic::codegen::*;
-    #[derive(Debug, Clone)]
-    pub struct PipelineClient<T, F = IdentityInterceptor> {
-        inner: tonic::client::Grpc<T, F>,
-    }
-    impl PipelineClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: std::convert::TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl PipelineClient<tonic::transport::Channel> {
-        pub fn new(inner: tonic::transport::Channel) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-    }
-    impl<F: tonic::service::Interceptor> PipelineClient<tonic::transport::Channel, F> {
-        pub fn with_interceptor(
-            inner: tonic::transport::Channel,
-            interceptor: F,
-        ) -> PipelineClient<tonic::transport::Channel, F> {
-            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
-            Self { inner }
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        #[must_use]
-        pub fn max_encoding_message_size(self, limit: usize) -> Self {
-            self
-        }
-        pub async fn open(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::PipelineRequest>,
-        ) -> Result<
-            tonic::Response<tonic::codec::Streaming<super::PipelineResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Pipeline/Open",
-            );
-            self.inner.streaming(request.into_streaming_request(), path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod pipeline_server {
-    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
-    use tonic::codegen::{
-        http::uri::PathAndQuery,
-        futures::{
-            stream::{self, Stream, StreamExt},
-            future::FutureExt,
-        },
-        *,
-    };
-    #[async_trait]
-    pub trait Pipeline: Send + Sync + 'static {
-        type OpenStream: Stream<Item = Result<super::PipelineResponse, tonic::Status>>
-            + Send
-            + 'static;
-        async fn open(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::PipelineRequest>>,
-        ) -> Result<tonic::Response<Self::OpenStream>, tonic::Status>;
-    }
-    #[derive(Debug)]
-    pub struct PipelineServer<T: Pipeline, F> {
-        inner: Arc<T>,
-        interceptor: F,
-    }
-    impl<T: Pipeline> PipelineServer<T, IdentityInterceptor> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self { inner, interceptor: Ok }
-        }
-    }
-    impl<T: Pipeline, F> PipelineServer<T, F>
-    where
-        F: tonic::service::Interceptor,
-    {
-        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
-            Self {
-                inner: Arc::new(inner),
-                interceptor,
-            }
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        #[must_use]
-        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        #[must_use]
-        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
-            self
-        }
-    }
-    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
-    for PipelineServer<T, F>
-    where
-        T: Pipeline,
-        F: tonic::service::Interceptor,
-    {
-        type Response = tonic::Response<BoxMessageStream>;
-        type Error = tonic::Status;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(
-            &mut self,
-            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
-        ) -> Self::Future {
-            let inner = self.inner.clone();
-            let mut request = match request.intercept(&mut self.interceptor) {
-                Ok(r) => r,
-                Err(e) => return Box::pin(async move { Err(e) }),
-            };
-            match path.path() {
-                "/ringfence.v1.Pipeline/Open" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|stream| {
-                                tonic::Streaming::from_stream(
-                                    stream
-                                        .map(|res| {
-                                            res.map(|msg| {
-                                                *msg.downcast::<super::PipelineRequest>().unwrap()
-                                            })
-                                        })
-                                        .boxed(),
-                                )
-                            });
-                        let response: tonic::Response<_> = (*inner).open(request).await?;
-                        Ok(
-                            response
-                                .map(|stream| {
-                                    stream
-                                        .map(|res| res.map(|msg| Box::new(msg) as BoxMessage))
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                _ => {
-                    Box::pin(async move {
-                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
-                    })
-                }
-            }
-        }
-    }
-    impl<T, F> Clone for PipelineServer<T, F>
-    where
-        T: Pipeline,
-        F: Clone,
-    {
-        fn clone(&self) -> Self {
-            Self {
-                inner: self.inner.clone(),
-                interceptor: self.interceptor.clone(),
-            }
-        }
-    }
-    impl<T, F> tonic::transport::NamedService for PipelineServer<T, F>
-    where
-        T: Pipeline,
-        F: tonic::service::Interceptor,
-    {
-        const NAME: &'static str = "ringfence.v1.Pipeline";
-    }
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionOpenRequest {
     /// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
@@ -6021,6 +5680,370 @@ pub mod session_server {
         F: tonic::service::Interceptor,
     {
         const NAME: &'static str = "ringfence.v1.Session";
+    }
+}
+/// At most 256 KiB; a larger message ends the stream with REQUEST_TOO_LARGE. Send large requests as
+/// separate calls.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelineRequest {
+    /// At most 1024.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<PipelinedCall>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelinedCall {
+    /// Chosen by the client. It must differ from the ids of all unanswered calls.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The call fails with DEADLINE_EXCEEDED after this many milliseconds; 0 means no limit.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
+    /// The call's trace, in the format of the `traceparent` header (W3C Trace Context); empty for
+    /// none.
+    #[prost(string, tag = "14")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(
+        oneof = "pipelined_call::Call",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18"
+    )]
+    pub call: ::core::option::Option<pipelined_call::Call>,
+}
+/// Nested message and enum types in `PipelinedCall`.
+pub mod pipelined_call {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Call {
+        /// Cancels the call with this id, which then gets no answer. It is not an error if that call was
+        /// just answered.
+        #[prost(message, tag = "3")]
+        Cancel(super::PipelineCancel),
+        #[prost(message, tag = "4")]
+        Range(super::RangeRequest),
+        #[prost(message, tag = "5")]
+        Put(super::PutRequest),
+        #[prost(message, tag = "6")]
+        Delete(super::DeleteRequest),
+        #[prost(message, tag = "7")]
+        Txn(super::TxnRequest),
+        #[prost(message, tag = "8")]
+        Acquire(super::LockAcquireRequest),
+        #[prost(message, tag = "9")]
+        TryAcquire(super::LockTryAcquireRequest),
+        #[prost(message, tag = "10")]
+        Release(super::LockReleaseRequest),
+        #[prost(message, tag = "11")]
+        Validate(super::LockValidateRequest),
+        #[prost(message, tag = "12")]
+        Campaign(super::ElectionCampaignRequest),
+        #[prost(message, tag = "13")]
+        Members(super::ClusterMembersRequest),
+        #[prost(message, tag = "15")]
+        AcquireAll(super::LockAcquireAllRequest),
+        /// Members before version 0.9.0 answer this and the next two calls with `alone`.
+        #[prost(message, tag = "16")]
+        OpenSession(super::SessionOpenRequest),
+        #[prost(message, tag = "17")]
+        RenewOnce(super::SessionRenewRequest),
+        #[prost(message, tag = "18")]
+        CloseSession(super::SessionCloseRequest),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelineCancel {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelineResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<PipelinedAnswer>,
+    /// True if the member is stopping; see Open.
+    #[prost(bool, tag = "2")]
+    pub closing: bool,
+    /// Only on a link: why the member ends the link while calls are unanswered.
+    #[prost(message, optional, tag = "3")]
+    pub end: ::core::option::Option<PipelinedStatus>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PipelinedAnswer {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(
+        oneof = "pipelined_answer::Answer",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+    )]
+    pub answer: ::core::option::Option<pipelined_answer::Answer>,
+}
+/// Nested message and enum types in `PipelinedAnswer`.
+pub mod pipelined_answer {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Answer {
+        #[prost(message, tag = "2")]
+        Status(super::PipelinedStatus),
+        #[prost(message, tag = "3")]
+        Range(super::RangeResponse),
+        #[prost(message, tag = "4")]
+        Put(super::PutResponse),
+        #[prost(message, tag = "5")]
+        Delete(super::DeleteResponse),
+        #[prost(message, tag = "6")]
+        Txn(super::TxnResponse),
+        #[prost(message, tag = "7")]
+        Acquire(super::LockAcquireResponse),
+        #[prost(message, tag = "8")]
+        Release(super::LockReleaseResponse),
+        #[prost(message, tag = "9")]
+        Validate(super::LockValidateResponse),
+        #[prost(message, tag = "10")]
+        Campaign(super::ElectionCampaignResponse),
+        /// Nothing was changed; send the request as a separate call. Either its response is too large
+        /// for a shared stream, or this member doesn't support the call in a pipeline.
+        #[prost(message, tag = "11")]
+        Alone(super::PipelineAlone),
+        #[prost(message, tag = "12")]
+        Members(super::ClusterMembersResponse),
+        #[prost(message, tag = "13")]
+        AcquireAll(super::LockAcquireAllResponse),
+        #[prost(message, tag = "14")]
+        OpenSession(super::SessionOpenResponse),
+        #[prost(message, tag = "15")]
+        RenewOnce(super::SessionRenewResponse),
+        #[prost(message, tag = "16")]
+        CloseSession(super::SessionCloseResponse),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelineAlone {}
+/// The error of a failed call, with the fields of a gRPC status.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PipelinedStatus {
+    /// A gRPC code, 1 to 16.
+    #[prost(uint32, tag = "1")]
+    pub code: u32,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// A google.rpc.Status, as in `grpc-status-details-bin`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub details: ::prost::bytes::Bytes,
+}
+/// Generated client implementations.
+pub mod pipeline_client {
+    #![allow(unused_variables, dead_code, missing_docs)]
+    use tonic::codegen::*;
+    #[derive(Debug, Clone)]
+    pub struct PipelineClient<T, F = IdentityInterceptor> {
+        inner: tonic::client::Grpc<T, F>,
+    }
+    impl PipelineClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: std::convert::TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl PipelineClient<tonic::transport::Channel> {
+        pub fn new(inner: tonic::transport::Channel) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+    }
+    impl<F: tonic::service::Interceptor> PipelineClient<tonic::transport::Channel, F> {
+        pub fn with_interceptor(
+            inner: tonic::transport::Channel,
+            interceptor: F,
+        ) -> PipelineClient<tonic::transport::Channel, F> {
+            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
+            Self { inner }
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        pub async fn open(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PipelineRequest>,
+        ) -> Result<
+            tonic::Response<tonic::codec::Streaming<super::PipelineResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Pipeline/Open",
+            );
+            self.inner.streaming(request.into_streaming_request(), path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod pipeline_server {
+    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
+    use tonic::codegen::{
+        http::uri::PathAndQuery,
+        futures::{
+            stream::{self, Stream, StreamExt},
+            future::FutureExt,
+        },
+        *,
+    };
+    #[async_trait]
+    pub trait Pipeline: Send + Sync + 'static {
+        type OpenStream: Stream<Item = Result<super::PipelineResponse, tonic::Status>>
+            + Send
+            + 'static;
+        async fn open(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PipelineRequest>>,
+        ) -> Result<tonic::Response<Self::OpenStream>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct PipelineServer<T: Pipeline, F> {
+        inner: Arc<T>,
+        interceptor: F,
+    }
+    impl<T: Pipeline> PipelineServer<T, IdentityInterceptor> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self { inner, interceptor: Ok }
+        }
+    }
+    impl<T: Pipeline, F> PipelineServer<T, F>
+    where
+        F: tonic::service::Interceptor,
+    {
+        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
+            Self {
+                inner: Arc::new(inner),
+                interceptor,
+            }
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+    }
+    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
+    for PipelineServer<T, F>
+    where
+        T: Pipeline,
+        F: tonic::service::Interceptor,
+    {
+        type Response = tonic::Response<BoxMessageStream>;
+        type Error = tonic::Status;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(
+            &mut self,
+            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
+        ) -> Self::Future {
+            let inner = self.inner.clone();
+            let mut request = match request.intercept(&mut self.interceptor) {
+                Ok(r) => r,
+                Err(e) => return Box::pin(async move { Err(e) }),
+            };
+            match path.path() {
+                "/ringfence.v1.Pipeline/Open" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|stream| {
+                                tonic::Streaming::from_stream(
+                                    stream
+                                        .map(|res| {
+                                            res.map(|msg| {
+                                                *msg.downcast::<super::PipelineRequest>().unwrap()
+                                            })
+                                        })
+                                        .boxed(),
+                                )
+                            });
+                        let response: tonic::Response<_> = (*inner).open(request).await?;
+                        Ok(
+                            response
+                                .map(|stream| {
+                                    stream
+                                        .map(|res| res.map(|msg| Box::new(msg) as BoxMessage))
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
+                    })
+                }
+            }
+        }
+    }
+    impl<T, F> Clone for PipelineServer<T, F>
+    where
+        T: Pipeline,
+        F: Clone,
+    {
+        fn clone(&self) -> Self {
+            Self {
+                inner: self.inner.clone(),
+                interceptor: self.interceptor.clone(),
+            }
+        }
+    }
+    impl<T, F> tonic::transport::NamedService for PipelineServer<T, F>
+    where
+        T: Pipeline,
+        F: tonic::service::Interceptor,
+    {
+        const NAME: &'static str = "ringfence.v1.Pipeline";
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -116,7 +116,7 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
         call: 0,
         only_if_free: true,
     };
-    let by = (rules > 0).then(|| Caller { principal: String::new(), rules });
+    let by = (rules > 0).then(|| Caller::new("", rules));
     let commands = [Command::OpenSession(OpenSession::new(session, 1_000, "restored")), Command::Claim(claim)];
     let requests = commands.map(|command| Request { by: by.clone(), ..command.into() }).into();
     let reply = state.apply(&Entry { requests, ..Entry::default() }).replies.pop();

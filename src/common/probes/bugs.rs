@@ -383,6 +383,12 @@ bank! {
     StallCounted = "stall-counted",
     /// A follower passes each waiting request to raft on its own.
     RequestsNotMerged = "requests-not-merged",
+    /// A member reports a new watch's refused login as an outage, so its client retries in silence.
+    RefusedLoginLooksLikeOutage = "refused-login-looks-like-outage",
+    /// A watch whose right was revoked stops delivering, and doesn't end.
+    ForbiddenWatchFallsSilent = "forbidden-watch-falls-silent",
+    /// A change of any user ends the watches whose first token has expired.
+    RecheckSeesExpiry = "recheck-sees-expiry",
 }
 
 thread_local! {

@@ -2,7 +2,7 @@
 
 use ringfence_core::{
     Caller,
-    access::{AccessChange, Rights, Role, Rule, User},
+    access::{AccessChange, Revoked, Rights, Role, Rule, User},
 };
 use ringfence_proto::storage as pb;
 
@@ -12,17 +12,21 @@ use super::{
 };
 
 pub(super) fn caller_to(caller: &Caller) -> pb::Caller {
-    pb::Caller { principal: caller.principal.clone(), rules: caller.rules }
+    pb::Caller { principal: caller.principal.clone(), rules: caller.rules, is_machine: caller.is_machine }
 }
 
 pub(super) fn caller_from(message: pb::Caller) -> Caller {
-    Caller { principal: message.principal, rules: message.rules }
+    Caller { principal: message.principal, rules: message.rules, is_machine: message.is_machine }
 }
 
 pub(super) fn change_to(change: &AccessChange) -> pb::AccessChange {
     use pb::access_change::Change;
     let change = match change {
         AccessChange::PutUser(user) => Change::PutUser(user_to(user)),
+        AccessChange::AddPassword { user, password } => {
+            Change::AddPassword(pb::UserPassword { user: user.clone(), password: password.clone() })
+        }
+        AccessChange::RetirePassword(name) => Change::RetirePassword(name.clone()),
         AccessChange::DeleteUser(name) => Change::DeleteUser(name.clone()),
         AccessChange::PutRole(role) => Change::PutRole(role_to(role)),
         AccessChange::DeleteRole(name) => Change::DeleteRole(name.clone()),
@@ -35,10 +39,31 @@ pub(super) fn change_from(message: pb::AccessChange) -> Result<AccessChange, Dec
     use pb::access_change::Change;
     Ok(match message.change.ok_or(DecodeError::Missing("change of access"))? {
         Change::PutUser(user) => AccessChange::PutUser(user_from(user)),
+        Change::AddPassword(pb::UserPassword { user, password }) => AccessChange::AddPassword { user, password },
+        Change::RetirePassword(name) => AccessChange::RetirePassword(name),
         Change::DeleteUser(name) => AccessChange::DeleteUser(name),
         Change::PutRole(role) => AccessChange::PutRole(role_from(role)?),
         Change::DeleteRole(name) => AccessChange::DeleteRole(name),
         Change::Enforce(enforced) => AccessChange::Enforce(enforced),
+    })
+}
+
+pub(super) fn revocation_to(revoked: Revoked, revision: u64) -> pb::Revocation {
+    use pb::revocation::Revoked as Message;
+    let revoked = match revoked {
+        Revoked::Everybody => Message::Everybody(pb::Blank {}),
+        Revoked::Strangers => Message::Strangers(pb::Blank {}),
+        Revoked::User(name) => Message::User(name),
+    };
+    pb::Revocation { revoked: Some(revoked), revision }
+}
+
+pub(super) fn revoked_from(message: Option<pb::revocation::Revoked>) -> Result<Revoked, DecodeError> {
+    use pb::revocation::Revoked as Message;
+    Ok(match message.ok_or(DecodeError::Missing("the callers of a revocation"))? {
+        Message::Everybody(_) => Revoked::Everybody,
+        Message::Strangers(_) => Revoked::Strangers,
+        Message::User(name) => Revoked::User(name),
     })
 }
 

@@ -84,7 +84,7 @@ pub fn requests() -> Vec<Request> {
     requests.push(Request { connection: u64::MAX, ..compact.clone().into() });
     // Encoding must keep an anonymous caller distinct from no caller.
     requests.push(Request { by: Some(Caller::default()), ..compact.clone().into() });
-    let by = Some(Caller { principal: "alice".to_owned(), rules: 3 });
+    let by = Some(Caller::new("alice", 3));
     requests.push(Request { by, ..compact.into() });
     requests
 }

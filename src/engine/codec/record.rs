@@ -75,6 +75,8 @@ pub fn record_to(record: Record) -> pb::StateRecord {
         }
         Record::Role(role) => Message::Role(access::role_to(&role)),
         Record::User(user) => Message::User(access::user_to(&user)),
+        Record::OldPassword(user, password) => Message::OldPassword(pb::UserPassword { user, password }),
+        Record::Revocation(revoked, revision) => Message::Revocation(access::revocation_to(revoked, revision)),
         Record::Node(key, node) => Message::Node(tree::record_to(key, &node)),
         Record::End(key, end_ms) => Message::End(pb::StateEnd { key, end_ms }),
         Record::Instance(instance) => Message::Instance(instance),
@@ -147,6 +149,8 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
         }
         Message::Role(role) => Record::Role(access::role_from(role)?.into()),
         Message::User(user) => Record::User(access::user_from(user).into()),
+        Message::OldPassword(old) => Record::OldPassword(old.user, own(&old.password)),
+        Message::Revocation(loss) => Record::Revocation(access::revoked_from(loss.revoked)?, loss.revision),
         Message::Node(node) => Record::Node(own(&node.key), tree::record_from(node)?),
         Message::End(end) => Record::End(own(&end.key), end.end_ms),
         Message::Instance(instance) => Record::Instance(instance),

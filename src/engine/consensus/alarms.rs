@@ -38,11 +38,13 @@ pub enum AlarmKind {
     Repaired,
     /// This member's wall clock differs from the others', so the times in records may mislead.
     ClockSkew,
+    /// Strangers on the network can use this member, and its operator hasn't chosen that.
+    Open,
 }
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Quarantined,
         Self::Differs,
         Self::NothingCommits,
@@ -52,6 +54,7 @@ impl AlarmKind {
         Self::UnsafeFounding,
         Self::Repaired,
         Self::ClockSkew,
+        Self::Open,
     ];
 
     /// The name in statuses, logs and metrics.
@@ -66,6 +69,7 @@ impl AlarmKind {
             Self::UnsafeFounding => "unsafe_founding",
             Self::Repaired => "repaired",
             Self::ClockSkew => "clock_skew",
+            Self::Open => "open",
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Applies an entry: runs its requests in order, and dispatches each command to its module.
 
+use crate::access::Revoked;
 use crate::command::{Command, Entry, Request, RequestId};
 use crate::hash;
-use crate::levels::{LEVEL_ETCD, LEVEL_INSTANCE};
+use crate::levels::{LEVEL_ACCESS, LEVEL_ETCD, LEVEL_INSTANCE, LEVEL_KEPT_REPLIES};
 use crate::limits;
 use crate::outcome::{EndedBy, Outcome, Reply};
 use crate::refusal::Refusal;
@@ -60,6 +61,9 @@ impl Step<'_> {
         let remembered = self.state.sessions.retries(id.session, |retries| {
             retries.remember(id.sequence, first, keeps_from.min(id.sequence), bytes_max);
         });
+        if self.state.level >= LEVEL_KEPT_REPLIES {
+            self.state.sessions.bound_replies();
+        }
         if remembered.is_some() {
             self.digest.tag(tag::REMEMBER).number(id.session.0).number(id.sequence).number(hash).flag(result.is_ok());
         }
@@ -101,6 +105,11 @@ impl Step<'_> {
         if level > self.state.level {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::LEVEL_RAISED);
+            let rules = &mut self.state.rules;
+            // Nobody has recorded who lost a right before this level.
+            if (self.state.level + 1..=level).contains(&LEVEL_ACCESS) && rules.revision > 0 {
+                rules.revocations.insert(Revoked::Everybody, rules.revision);
+            }
             self.state.level = level;
             self.digest.tag(tag::LEVEL).number(u64::from(level));
             self.outcome.level = Some(level);

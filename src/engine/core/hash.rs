@@ -94,6 +94,8 @@ impl Digest {
             }
             AccessChange::DeleteRole(name) => drop(self.tag(3).bytes(name.as_bytes())),
             AccessChange::Enforce(enforced) => drop(self.tag(4).flag(*enforced)),
+            AccessChange::AddPassword { user, password } => drop(self.tag(5).bytes(user.as_bytes()).bytes(password)),
+            AccessChange::RetirePassword(user) => drop(self.tag(6).bytes(user.as_bytes())),
         }
     }
 

@@ -10,7 +10,9 @@
 //! - Level 3 adds the tree of nodes, and keys that expire.
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
 //! - Level 5 adds the calls of a claim, and wide transactions.
+//! - Level 6 lets users and roles change without harm to others, and bounds the kept replies.
 
+use crate::access::AccessChange;
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
 };
@@ -19,7 +21,7 @@ use crate::tree::acl::Identity;
 use crate::tree::command::{Lifetime, Tree, TreeOp};
 
 /// The newest level that this version understands.
-pub const LEVEL_NEWEST: u32 = 5;
+pub const LEVEL_NEWEST: u32 = 6;
 
 /// The level that adds nested transactions, claims created by a put, attached sessions, users and
 /// roles.
@@ -45,6 +47,15 @@ pub const LEVEL_CALLS: u32 = 5;
 /// The level that adds [wide transactions](crate::limits::TXN_WIDE_PARTS_MAX).
 pub const LEVEL_WIDE: u32 = 5;
 
+/// The level at which a change of the rules refuses only the requests of those who lose by it. It
+/// also adds a user's old password, the machine token's mark, rules that are enforced before any
+/// admin exists, and the rights for closing a session without an owner.
+pub const LEVEL_ACCESS: u32 = 6;
+
+/// The level that bounds the [kept replies](crate::limits::KEPT_REPLIES_BYTES_MAX) of all sessions
+/// together.
+pub const LEVEL_KEPT_REPLIES: u32 = 6;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -53,7 +64,8 @@ pub const fn file_format(level: u32) -> u32 {
         ..LEVEL_TREE => 1,
         LEVEL_TREE => 2,
         LEVEL_INSTANCE => 3,
-        LEVEL_CALLS.. => 4,
+        LEVEL_CALLS => 4,
+        LEVEL_ACCESS.. => 5,
     }
 }
 
@@ -61,6 +73,9 @@ impl Request {
     /// Returns the lowest feature level at which this request may be proposed. Members that support
     /// only a lower level can't decode the request.
     pub fn level(&self) -> u32 {
+        if self.by.as_ref().is_some_and(|by| by.is_machine) {
+            return LEVEL_ACCESS;
+        }
         let level = command_level(&self.command);
         level.max(etcd_level_if(self.by.is_some() || self.connection != 0))
     }
@@ -80,6 +95,7 @@ fn command_level(command: &Command) -> u32 {
         Command::OpenSession(OpenSession { principal, kind, .. }) => {
             etcd_level_if(!principal.is_empty() || *kind != SessionKind::Own)
         }
+        Command::ChangeAccess(AccessChange::AddPassword { .. } | AccessChange::RetirePassword(_)) => LEVEL_ACCESS,
         Command::AdvanceRevision { .. }
         | Command::AttachSession { .. }
         | Command::SetPermits { .. }

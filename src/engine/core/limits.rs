@@ -99,9 +99,16 @@ pub const RETRY_REPLIES_MAX: usize = 64;
 /// limit, replies are evicted, oldest first. A retry whose reply was evicted gets
 /// [`crate::Refusal::ReplyNotKept`].
 pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
-/// Replies up to this size are never evicted: a full table of them fits in [`RETRY_BYTES_MAX`]
-/// beside one large value.
+/// Replies up to this size are never evicted for their own session: a full table of them fits in
+/// [`RETRY_BYTES_MAX`] beside one large value.
 pub const RETRY_REPLY_BYTES_SMALL: usize = 4 * 1024;
+/// Maximum bytes of all sessions' kept replies together, from level 6 on. Above it, the sessions
+/// with the most lose their oldest replies, down to [`RETRY_REPLY_BYTES_SMALL`] each. These bytes
+/// don't count towards the state's memory limit, so kept replies never crowd out keys.
+pub const KEPT_REPLIES_BYTES_MAX: usize = 16 << 20;
+/// Maximum number of replies that one request evicts for that limit. It bounds the time of one
+/// `apply`, and makes room for a reply of any size.
+pub const EVICTIONS_PER_REQUEST_MAX: usize = 16_384;
 /// Maximum bytes of a node's path. The node's key is two bytes longer, because of the prefix `zk`.
 pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
 /// Maximum number of operations in one tree command. Bounds the time of one `apply`.

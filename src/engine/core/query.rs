@@ -291,7 +291,8 @@ pub struct MemoryAnswer {
     /// The memory used by live keys (including claims), by their expiry times, and by the records
     /// of tree nodes.
     pub keys: u64,
-    /// The memory of sessions and their retry tables.
+    /// The memory of sessions and their retry tables, apart from the replies that
+    /// [`KEPT_REPLIES_BYTES_MAX`](crate::limits::KEPT_REPLIES_BYTES_MAX) bounds.
     pub sessions: u64,
 }
 

@@ -42,6 +42,8 @@ pub struct NodeSettings {
     pub peer_tls: Option<TlsFiles>,
     /// This node joins an existing cluster, and never founds one.
     pub joins: bool,
+    /// Why this node must not found a cluster. It can still rejoin one that exists.
+    pub founding_refusal: Option<String>,
     /// Founders that, according to the operator, never ran and won't start soon. The remaining
     /// founders create the cluster without waiting for these.
     pub found_without: BTreeSet<u64>,
@@ -106,6 +108,7 @@ impl NodeSettings {
             peer_listen,
             peer_tls: None,
             joins: false,
+            founding_refusal: None,
             found_without: BTreeSet::new(),
             listens_before_founding: LISTENS_BEFORE_FOUNDING,
             data,

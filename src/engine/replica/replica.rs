@@ -148,9 +148,10 @@ impl Replica {
     /// Copies the instance id and the rules' revision into the atomics that requests read without
     /// the lock.
     fn publish(&self, state: &State) {
-        self.instance.store(state.instance(), Ordering::Release);
         let InForceAnswer { rules, enforced } = state.read(&InForce).unwrap_or_default();
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
+        // Last, because a new cluster's callers wait for the id, and must then find its rules.
+        self.instance.store(state.instance(), Ordering::Release);
     }
 
     /// Returns the revision of the current access rules, and whether they are enforced. When the

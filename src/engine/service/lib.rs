@@ -63,6 +63,7 @@ pub use calls::session_pool::SessionPool;
 pub use calls::users::Standing;
 pub use calls::write_effect::Underway;
 pub use calls::write_path::InOrder;
+pub use cluster::exposure::Exposure;
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};

@@ -142,8 +142,9 @@ impl Member {
     }
 
     /// Runs a check of the local state. If the check fails, catches up with the cluster and runs
-    /// the check again.
+    /// the check again. In a new cluster, it waits for the entry that may turn roles on.
     pub(crate) async fn confirm<T>(&self, check: impl Fn() -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+        self.proposer.opened().await?;
         if let Ok(passed) = check() {
             return Ok(passed);
         }

@@ -591,9 +591,11 @@ type AccessUser struct {
 	Name  string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Roles []string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
 	// A user without a password can identify itself only with a certificate or a JWT.
-	HasPassword   bool `protobuf:"varint,3,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HasPassword bool `protobuf:"varint,3,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
+	// The user's former password still counts: see AccessPutUserRequest.keep_old_password.
+	HasOldPassword bool `protobuf:"varint,4,opt,name=has_old_password,json=hasOldPassword,proto3" json:"has_old_password,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AccessUser) Reset() {
@@ -643,6 +645,13 @@ func (x *AccessUser) GetRoles() []string {
 func (x *AccessUser) GetHasPassword() bool {
 	if x != nil {
 		return x.HasPassword
+	}
+	return false
+}
+
+func (x *AccessUser) GetHasOldPassword() bool {
+	if x != nil {
+		return x.HasOldPassword
 	}
 	return false
 }
@@ -787,8 +796,13 @@ type AccessPutUserRequest struct {
 	// The user's current password. A caller who sends it with `password` needs no permission, and can
 	// change only the password.
 	PresentPassword *string `protobuf:"bytes,8,opt,name=present_password,json=presentPassword,proto3,oneof" json:"present_password,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With `password` alone: the present password and its tokens stay valid beside the new one. Fails
+	// if the user has two other passwords. It needs feature level 6, and older members ignore it.
+	KeepOldPassword bool `protobuf:"varint,9,opt,name=keep_old_password,json=keepOldPassword,proto3" json:"keep_old_password,omitempty"`
+	// Alone: ends the password that `keep_old_password` has kept, and its tokens. It needs level 6.
+	RetireOldPassword bool `protobuf:"varint,10,opt,name=retire_old_password,json=retireOldPassword,proto3" json:"retire_old_password,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AccessPutUserRequest) Reset() {
@@ -875,6 +889,20 @@ func (x *AccessPutUserRequest) GetPresentPassword() string {
 		return *x.PresentPassword
 	}
 	return ""
+}
+
+func (x *AccessPutUserRequest) GetKeepOldPassword() bool {
+	if x != nil {
+		return x.KeepOldPassword
+	}
+	return false
+}
+
+func (x *AccessPutUserRequest) GetRetireOldPassword() bool {
+	if x != nil {
+		return x.RetireOldPassword
+	}
+	return false
 }
 
 type AccessDeleteUserRequest struct {
@@ -1148,12 +1176,13 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12.\n" +
 	"\x05users\x18\x04 \x03(\v2\x18.ringfence.v1.AccessUserR\x05users\x12.\n" +
-	"\x05roles\x18\x05 \x03(\v2\x18.ringfence.v1.AccessRoleR\x05roles\"Y\n" +
+	"\x05roles\x18\x05 \x03(\v2\x18.ringfence.v1.AccessRoleR\x05roles\"\x83\x01\n" +
 	"\n" +
 	"AccessUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12!\n" +
-	"\fhas_password\x18\x03 \x01(\bR\vhasPassword\"P\n" +
+	"\fhas_password\x18\x03 \x01(\bR\vhasPassword\x12(\n" +
+	"\x10has_old_password\x18\x04 \x01(\bR\x0ehasOldPassword\"P\n" +
 	"\n" +
 	"AccessRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
@@ -1163,7 +1192,7 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\bR\x06prefix\x122\n" +
-	"\x06rights\x18\x04 \x01(\v2\x1a.ringfence.v1.AccessRightsR\x06rights\"\xab\x02\n" +
+	"\x06rights\x18\x04 \x01(\v2\x1a.ringfence.v1.AccessRightsR\x06rights\"\x87\x03\n" +
 	"\x14AccessPutUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\bpassword\x18\x02 \x01(\tH\x00R\bpassword\x88\x01\x01\x12\x1f\n" +
@@ -1174,7 +1203,10 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"must_exist\x18\x06 \x01(\bR\tmustExist\x12\x1e\n" +
 	"\vmust_be_new\x18\a \x01(\bR\tmustBeNew\x12.\n" +
-	"\x10present_password\x18\b \x01(\tH\x01R\x0fpresentPassword\x88\x01\x01B\v\n" +
+	"\x10present_password\x18\b \x01(\tH\x01R\x0fpresentPassword\x88\x01\x01\x12*\n" +
+	"\x11keep_old_password\x18\t \x01(\bR\x0fkeepOldPassword\x12.\n" +
+	"\x13retire_old_password\x18\n" +
+	" \x01(\bR\x11retireOldPasswordB\v\n" +
 	"\t_passwordB\x13\n" +
 	"\x11_present_password\"-\n" +
 	"\x17AccessDeleteUserRequest\x12\x12\n" +

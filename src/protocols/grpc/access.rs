@@ -44,6 +44,26 @@ impl Frontend {
         self.changed(self.service.change_password(name, present, password).await)
     }
 
+    /// Adds a second password, or retires the old one. The request must change nothing else.
+    async fn change_old_password(&self, request: v1::AccessPutUserRequest) -> Reply<v1::AccessChangeResponse> {
+        let changes_more = request.no_password
+            || request.must_be_new
+            || request.present_password.is_some()
+            || !(request.grant.is_empty() && request.revoke.is_empty());
+        let v1::AccessPutUserRequest { name, password, keep_old_password, retire_old_password, .. } = request;
+        match (password, keep_old_password, retire_old_password) {
+            (Some(password), true, false) if !changes_more => {
+                self.changed(self.service.add_password(name, password).await)
+            }
+            (None, false, true) if !changes_more => {
+                self.change(|_| Ok(AccessChange::RetirePassword(name.clone()))).await
+            }
+            _ => {
+                Err(invalid("keep_old_password goes only with password, and retire_old_password with no other change"))
+            }
+        }
+    }
+
     fn changed(&self, revision: Result<u64, ServiceError>) -> Reply<v1::AccessChangeResponse> {
         let revision = revision.map_err(status)?;
         let header = header(&self.service, 0);
@@ -87,11 +107,12 @@ impl access_server::Access for Frontend {
 
     async fn show(&self, _: Request<v1::AccessShowRequest>) -> Reply<v1::AccessShowResponse> {
         let (access, header) = self.service.read(&Everything, Freshness::Linearizable).await.map_err(status)?;
-        let AccessAnswer { revision, enforced, users, roles } = access;
+        let AccessAnswer { revision, enforced, users, roles, with_old_password } = access;
         let user = |user: &User| v1::AccessUser {
             name: user.name.clone(),
             roles: user.roles.clone(),
             has_password: !user.password.is_empty(),
+            has_old_password: with_old_password.binary_search(&user.name).is_ok(),
         };
         Ok(Response::new(v1::AccessShowResponse {
             header: Some(response_header(header)),
@@ -104,6 +125,9 @@ impl access_server::Access for Frontend {
 
     async fn put_user(&self, request: Request<v1::AccessPutUserRequest>) -> Reply<v1::AccessChangeResponse> {
         let mut request = request.into_inner();
+        if request.keep_old_password || request.retire_old_password {
+            return self.change_old_password(request).await;
+        }
         if let Some(present) = request.present_password.take() {
             return self.change_password(request, present).await;
         }

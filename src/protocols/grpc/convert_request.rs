@@ -257,7 +257,7 @@ pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
     Ok(Delete { prev: request.prev_kv, ..Delete::new(span) })
 }
 
-/// Converts a transaction.
+/// Converts a transaction. Its reads are whole, so a limit of 0 means all keys.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for an empty operation or comparison, or for an operation with its own request
@@ -284,7 +284,11 @@ fn op(op: v1::TxnOp) -> Result<Op, Status> {
     use v1::txn_op;
     let with_id = || invalid("request_id must not be set inside a transaction: the transaction has one");
     match op.op {
-        Some(txn_op::Op::Range(request)) => Ok(Op::Range(range(request)?)),
+        Some(txn_op::Op::Range(request)) => {
+            let has_limit = request.limit > 0;
+            let range = range(request)?;
+            Ok(Op::Range(Range { limit: if has_limit { range.limit } else { usize::MAX }, whole: true, ..range }))
+        }
         Some(txn_op::Op::Put(request)) if request.request_id.is_some() => Err(with_id()),
         Some(txn_op::Op::Put(request)) => put(request).map(Op::Put),
         Some(txn_op::Op::Delete(request)) if request.request_id.is_some() => Err(with_id()),

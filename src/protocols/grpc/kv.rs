@@ -18,7 +18,7 @@ use crate::{
     convert_request::{self, freshness, page, request_id, underway},
     errors::{Reply, invalid, limit_exceeded, refused, status},
     frontend::Frontend,
-    nodes,
+    nodes, whole_reads,
 };
 
 #[ringfence_async_impl::async_impl]
@@ -56,7 +56,8 @@ impl kv_server::Kv for Frontend {
         let underway = underway(&request);
         let request = request.into_inner();
         let id = request_id(request.request_id)?;
-        let reply = self.service.write_once(convert_request::txn(request)?, id, underway).await.map_err(status)?;
+        let reply =
+            whole_reads::write(&self.service, convert_request::txn(request)?, id, underway).await.map_err(status)?;
         let header = response_header(self.service.header_at(reply.revision));
         let mut response = txn_response(reply, Some(header));
         fit_txn(&mut response);

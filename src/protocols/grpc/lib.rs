@@ -38,6 +38,7 @@ pub mod session;
 mod tests;
 pub mod transport;
 pub mod watch;
+mod whole_reads;
 
 // Earlier releases exported these names.
 #[cfg(not(madsim))]

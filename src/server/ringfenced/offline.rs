@@ -44,9 +44,10 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         others: settings.members.iter().filter(|member| member.id != settings.node.id).cloned().collect(),
         revision_jump: matches.get_one("revision-jump").copied(),
         skips_missing: matches.get_flag("skip-missing"),
+        closes: settings.exposure().clients.is_some(),
     };
     report_damage_behind_panics();
-    match restore::restore(file, directory, &founding).inspect(warn_if_stale) {
+    match restore::restore(file, directory, &founding).inspect(warn) {
         Ok(restored) if matches.get_flag("json") => say(&restored_object(&founding, &restored, directory).to_string()),
         Ok(restored) => {
             say(&restored_lines(&founding, &restored, directory));
@@ -61,7 +62,14 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn warn_if_stale(Restored { backup, missing, .. }: &Restored) {
+fn warn(Restored { backup, missing, was_closed, .. }: &Restored) {
+    if *was_closed {
+        eprintln!(
+            "ringfenced: warning: roles are on in the new cluster, because other machines can reach it. They were off in \
+             the backup. With a member's machine token, add an admin (`ringfence access on --admin NAME`), or open the \
+             cluster (`ringfence access off`, and trusted_network = \"all\")"
+        );
+    }
     if !missing.is_empty() {
         eprintln!("ringfenced: warning: writes are missing from the restored state, because {missing}");
     }
@@ -124,6 +132,7 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "learners": founding.others.iter().map(|member| member.id).collect::<Vec<_>>(),
         "keys": restored.keys,
         "sessions": restored.sessions,
+        "closed": restored.was_closed,
         "backup_cluster": restored.backup.cluster_name,
         "backup_cluster_id": format!("{:016x}", restored.backup.cluster),
         "backup_revision": restored.backup.revision,

@@ -4,7 +4,7 @@ use std::{
     io::IsTerminal,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use ringfence_input::typed;
@@ -238,7 +238,6 @@ async fn wait_for_space(settings: &Settings) {
 async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible {
     let settings = &loaded.settings;
     let seen = server.ready().await;
-    warn_if_open(server, settings);
     let leader = seen.leader.unwrap_or(0);
     tracing::info!(leader, term = seen.term, "ready");
     inform(&format!(
@@ -249,29 +248,39 @@ async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible 
     ));
     let until = if loaded.temporary.is_some() { ", until it stops" } else { "" };
     inform(&format!("its data are in {}{until}", data_dir(settings)));
+    report_exposure(server, settings).await;
     std::future::pending().await
 }
 
-/// Warns the operator if the client port is reachable from other machines, and lacks TLS or access
-/// control.
-fn warn_if_open(server: &Server, settings: &Settings) {
-    let address = server.address();
-    if address.ip().is_loopback() {
-        return;
+/// Tells the operator what other machines can do here, and what is left to choose.
+async fn report_exposure(server: &Server, settings: &Settings) {
+    let replica = server.replica();
+    // A new cluster closes with the entry that gives it its instance id.
+    while ringfence_service::levels::is_new(replica) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let certified = settings.client_tls.as_ref().is_some_and(|files| files.ca.is_some());
-    let missing = match (&settings.client_tls, certified || server.replica().rules().enforced) {
-        (Some(_), true) => return,
-        (None, true) => {
-            "anyone on the network path can read passwords, keys and values: set client_tls_cert and client_tls_key"
-        }
-        (Some(_), false) => "anyone who can connect has full access: turn access control on with `ringfence access on`",
-        (None, false) => {
-            "anyone who can connect has full access, and the traffic isn't encrypted: set client_tls_cert and \
-             client_tls_key, and turn access control on with `ringfence access on`"
-        }
-    };
-    tracing::warn!(%address, "clients are served beyond this machine, and {missing}");
+    let is_enforced = replica.rules().enforced;
+    if let Some(alarm) = settings.exposure().alarm(is_enforced, SystemTime::now()) {
+        tracing::warn!(alarm = alarm.kind.name(), "{}", alarm.message);
+    }
+    if server.awaits_first_admin() {
+        let token = format!("{}/.machine-token", data_dir(settings));
+        let own = settings.members.iter().find(|member| member.id == settings.node.id);
+        let address = own.map_or_else(|| server.address().to_string(), |own| own.client_address.clone());
+        let tls = if settings.client_tls.is_some() { " --cacert CA_FILE" } else { "" };
+        tracing::warn!(
+            "the cluster is closed; add its first admin: ringfence --endpoints {address}{tls} --credentials {token} access \
+             on --admin NAME"
+        );
+    }
+    let address = server.address();
+    if settings.client_tls.is_none() && !address.ip().is_loopback() {
+        tracing::warn!(
+            %address,
+            "clients are served beyond this machine, and anyone on the network path can read passwords, keys and values: set \
+             client_tls_cert and client_tls_key"
+        );
+    }
 }
 
 fn data_dir(settings: &Settings) -> std::path::Display<'_> {

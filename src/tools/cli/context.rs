@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ringfence_client::environment::{Settings, SettingsError, endpoints::Endpoints};
+use ringfence_client::environment::{self, Settings, SettingsError, endpoints::Endpoints};
 use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error, Freshness};
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
@@ -55,14 +55,20 @@ pub struct Context {
 }
 
 impl Context {
-    /// Makes the client. Must be called within the runtime.
-    pub fn new(global: &Global) -> Result<Self, Failure> {
+    /// Makes the client. Must be called within the runtime. With `uses_variables`, the client logs
+    /// in as `RINGFENCE_USER`, unless it was given a token's file.
+    pub fn new(global: &Global, uses_variables: bool) -> Result<Self, Failure> {
         let TlsArgs { cacert, cert, cert_key } = global.tls.clone();
         let credentials = global.token.credentials.clone();
         let settings = Settings { endpoints: Some(global.endpoints.clone()), cacert, cert, cert_key, credentials };
-        let (endpoints, login) = (settings.urls(), Login { file: settings.token_file() });
-        let mut builder = settings
-            .builder()?
+        // Only the login: the arguments have read the other variables.
+        let (_, own_login) = environment::Login::default().or_environment(settings.clone())?;
+        let own_login = if uses_variables { own_login } else { environment::Login::default() };
+        let password_file = own_login.password_file.clone();
+        let login = Login { file: settings.token_file().filter(|_| password_file.is_none()), password_file };
+        let endpoints = settings.urls();
+        let mut builder = own_login
+            .builder(&settings)?
             .without_lease_thread()
             .numbered_writes(ringfence_client::environment::numbered_writes()?);
         if let Some(timeout) = global.timeout {

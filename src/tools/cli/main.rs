@@ -101,7 +101,15 @@ fn run(cli: Cli) -> Done {
 }
 
 async fn dispatch(cli: Cli) -> Done {
-    let context = Context::new(&cli.global)?;
+    // These commands must work while the cluster refuses the login in the variables.
+    let logs_in_itself = match &cli.command {
+        Command::Login(_) => true,
+        Command::Access(args::access::AccessCommand::On { admin: Some(admin), .. }) => {
+            std::env::var("RINGFENCE_USER").is_ok_and(|user| user == *admin)
+        }
+        _ => false,
+    };
+    let context = Context::new(&cli.global, !logs_in_itself)?;
     if !matches!(cli.command, Command::Login(_) | Command::Whoami) {
         context.login.warning().iter().for_each(|warning| context.output.warn(warning));
     }

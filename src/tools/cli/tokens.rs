@@ -60,6 +60,8 @@ impl Token {
 pub struct Login {
     /// The token's file, or `None` if no user is logged in.
     pub file: Option<PathBuf>,
+    /// The password's file, if the program logs in by itself.
+    pub password_file: Option<PathBuf>,
 }
 
 impl Login {
@@ -85,7 +87,10 @@ impl Login {
     /// certificate needs no token.
     pub fn explain(&self, failure: Failure, endpoints: &[String], has_certificate: bool) -> Failure {
         let Some(file) = &self.file else {
-            if failure.reason != "FORBIDDEN" || has_certificate {
+            if failure.reason == "UNIDENTIFIED" && self.password_file.is_some() {
+                return failure.next("check RINGFENCE_USER and RINGFENCE_PASSWORD_FILE, which override a saved login");
+            }
+            if failure.reason != "FORBIDDEN" || has_certificate || self.password_file.is_some() {
                 return failure;
             }
             let members: Vec<String> = endpoints.iter().map(|endpoint| name(endpoint)).collect();

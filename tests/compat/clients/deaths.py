@@ -154,11 +154,12 @@ class Trial:
 
 
 def survive(stage: Stage, count: int) -> None:
-    """RINGFENCE_SEED picks other members, deaths and moments."""
+    """Clients get only the first leader's address. RINGFENCE_SEED picks other deaths."""
     chance = random.Random(int(os.environ.get("RINGFENCE_SEED", "1")))
     trial = Trial(stage)
     trial.members.start()
-    stage.connect(trial.members)
+    address = trial.members.proxy.addresses[trial.members.leader()]
+    stage.connect(trial.members, RINGFENCE_ENDPOINTS=address)
     stage.each(trial.begin)
     with (stage.directory / "deaths.log").open("w", buffering=1) as log:
         for number in range(count):

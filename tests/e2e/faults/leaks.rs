@@ -68,6 +68,54 @@ async fn leaks_on_all_ports_leave_files_for_the_disk_and_room_for_members_and_mo
 }
 
 #[tokio::test]
+async fn each_health_check_of_a_burst_gets_its_answer() {
+    let builder = TestCluster::steady(1).http().through(1, WITH_FEW_FILES.map(str::to_owned).into());
+    let cluster = TestCluster::of(builder).await;
+    let node = cluster.node(1);
+    node.pause().await.unwrap();
+    let mut checks = Vec::new();
+    // The port takes 32 connections.
+    for _ in 0..100 {
+        let mut check = TcpStream::connect(node.http_address().unwrap()).await.unwrap();
+        check.write_all(b"GET /livez HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+        checks.push(check);
+    }
+    node.resume().await.unwrap();
+    for mut check in checks {
+        let mut answer = [0; 12];
+        within("an answer", check.read_exact(&mut answer)).await.unwrap();
+        assert_eq!(&answer, b"HTTP/1.1 200");
+    }
+}
+
+/// Takes ten seconds, which is the time until the session's first renewal.
+#[tokio::test]
+async fn a_connected_client_numbers_its_writes_although_the_port_is_full() {
+    let cluster = TestCluster::of(TestCluster::steady(1).through(1, WITH_FEW_FILES.map(str::to_owned).into())).await;
+    let observer = cluster.client().await;
+    let sessions = async || observer.sessions().list(0, 0).await.unwrap().items;
+    assert!(sessions().await.is_empty());
+    let client = cluster.client().await;
+    let address = cluster.node(1).client_address();
+    let _leaked = leak(address, READINESS).await;
+    let mut refused = TcpStream::connect(address).await.unwrap();
+    assert_eq!(within("the port to be full", refused.read(&mut [0])).await.unwrap_or(0), 0);
+
+    client.kv().put("k", "v").await.unwrap();
+    let opened = sessions().await.remove(0);
+    let mut left = opened.remaining;
+    until("a renewal", async || {
+        let before = std::mem::replace(&mut left, sessions().await[0].remaining);
+        (left > before + Duration::from_secs(1)).then_some(()).ok_or(left)
+    })
+    .await;
+    client.kv().put("k", "w").await.unwrap();
+    assert_eq!(sessions().await.iter().map(|session| session.id).collect::<Vec<_>>(), [opened.id]);
+    client.flush().await;
+    until("the close", async || sessions().await.is_empty().then_some(()).ok_or("it is open")).await;
+}
+
+#[tokio::test]
 async fn leaks_leave_a_gateway_files_for_its_services() {
     let (_cluster, cli) = Cli::with_cluster(1).await;
     route(&cli, &format!("all --path / --to shop --at {}", echo().await)).await;

@@ -19,4 +19,5 @@ mod sessions;
 mod transactions;
 mod unary;
 mod watches;
+mod whole_reads;
 mod work;

@@ -241,20 +241,6 @@ async fn users_change_their_own_passwords_by_giving_the_current_one() {
 }
 
 #[tokio::test]
-async fn an_unprotected_member_warns_and_says_how_to_protect_it() {
-    let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
-    let config = std::fs::read_to_string(cluster.node(1).config()).unwrap();
-    let own = format!("client_listen = \"{}\"", cluster.node(1).client_address());
-    assert!(config.contains(&own), "{config}");
-    std::fs::write(cluster.node(1).config(), config.replace(&own, &own.replace("127.0.0.1", "0.0.0.0"))).unwrap();
-    Cluster::start(&cluster).await.unwrap();
-    let log = cluster.until_logged(1, "beyond this machine").await;
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("beyond this machine")).collect();
-    let [line] = lines[..] else { panic!("more than one") };
-    assert!(line.contains("client_tls_cert") && line.contains("ringfence access on"), "{line}");
-}
-
-#[tokio::test]
 async fn a_certificate_identifies_its_client_on_links_too() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let home = tempfile::tempdir().unwrap();

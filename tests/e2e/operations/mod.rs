@@ -25,4 +25,5 @@ mod tls;
 mod tls_renewed;
 mod token_links;
 pub mod traces;
+mod user_changes;
 mod versions;

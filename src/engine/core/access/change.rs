@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{AccessChange, Caller, Role, Rule, Rules, User};
 use crate::check::{check_limit, check_span};
+use crate::levels::LEVEL_ACCESS;
 use crate::limits::{
     PASSWORD_HASH_BYTES_MAX, PRINCIPAL_BYTES_MAX, ROLES_MAX, RULES_PER_ROLE_MAX, USER_ROLES_MAX, USERS_MAX,
 };
@@ -33,7 +34,10 @@ impl AccessChange {
                 check_limit("rules of a role", rules.len(), RULES_PER_ROLE_MAX)?;
                 rules.iter().try_for_each(|rule| check_span(&rule.span, level))
             }
-            Self::DeleteUser(_) | Self::DeleteRole(_) | Self::Enforce(_) => Ok(()),
+            Self::AddPassword { password, .. } => {
+                check_limit("password hash bytes", password.len(), PASSWORD_HASH_BYTES_MAX)
+            }
+            Self::RetirePassword(_) | Self::DeleteUser(_) | Self::DeleteRole(_) | Self::Enforce(_) => Ok(()),
         }
     }
 }
@@ -50,11 +54,33 @@ impl Rules {
                 if let Some(unknown) = user.roles.iter().find(|role| !rules.roles.contains_key(*role)) {
                     return Err(Refusal::RoleUnknown(unknown.clone()));
                 }
+                if self.users.get(&user.name).is_some_and(|old| old.password != user.password) {
+                    rules.old_passwords.remove(&user.name);
+                }
                 let password = Bytes::copy_from_slice(&user.password);
                 rules.users.insert(user.name.clone(), Arc::new(User { password, ..user.clone() }));
                 check_limit("users", rules.users.len(), USERS_MAX)?;
             }
+            AccessChange::AddPassword { user: name, password } => {
+                let user = self.users.get(name).ok_or_else(|| Refusal::UserUnknown(name.clone()))?;
+                // A third password would end the logins with the first, which nobody has asked for.
+                if self.old_passwords.contains_key(name) {
+                    return Err(Refusal::InvalidArgument(format!(
+                        "{name} has two passwords; retire the old one first"
+                    )));
+                }
+                if !user.password.is_empty() {
+                    rules.old_passwords.insert(name.clone(), user.password.clone());
+                }
+                let password = Bytes::copy_from_slice(password);
+                rules.users.insert(name.clone(), Arc::new(User { password, ..User::clone(user) }));
+            }
+            AccessChange::RetirePassword(name) => {
+                self.users.get(name).ok_or_else(|| Refusal::UserUnknown(name.clone()))?;
+                rules.old_passwords.remove(name);
+            }
             AccessChange::DeleteUser(name) => {
+                rules.old_passwords.remove(name);
                 rules.users.remove(name).ok_or_else(|| Refusal::UserUnknown(name.clone()))?;
             }
             AccessChange::PutRole(role) => {
@@ -78,14 +104,15 @@ impl Rules {
 }
 
 impl Step<'_> {
-    /// Applies an access change. Refuses a change that would leave no admin while rules are
-    /// enforced. Also refuses to turn enforcement on for a caller who isn't an admin.
+    /// Applies an access change, unless it would lock somebody out.
     pub fn change_access(&mut self, change: &AccessChange, by: Option<&Caller>) -> Result<Reply, Refusal> {
-        let rules = self.state.rules.changed(change)?;
-        let turns_on = rules.enforced && !self.state.rules.enforced;
-        let locks_out = turns_on && by.is_some_and(|by| !rules.is_admin(&by.principal));
-        if rules.enforced && (locks_out || !rules.has_admin()) {
+        let (before, level) = (&self.state.rules, self.state.level);
+        let mut rules = before.changed(change)?;
+        if locks_out(before, &rules, by, level) {
             return Err(Refusal::LocksOut);
+        }
+        if level >= LEVEL_ACCESS {
+            rules.note_losses(before, change);
         }
         self.state.rules = rules;
         self.digest.tag(TAG_ACCESS).access(change);
@@ -95,4 +122,20 @@ impl Step<'_> {
         });
         Ok(Reply::AccessChanged { revision: self.state.rules.revision })
     }
+}
+
+/// Whether a change turns enforcement on for a caller who is no admin, or leaves enforced rules
+/// without an admin.
+///
+/// From level 6 on, a new cluster can begin closed: its leader turns enforcement on without a
+/// caller. The first admin then takes several changes, and none of them locks anybody out.
+fn locks_out(before: &Rules, after: &Rules, by: Option<&Caller>, level: u32) -> bool {
+    if !after.enforced {
+        return false;
+    }
+    let turns_on = !before.enforced;
+    if turns_on && by.is_some_and(|by| !by.is_machine && !after.is_admin(&by.principal)) {
+        return true;
+    }
+    !after.has_admin() && (level < LEVEL_ACCESS || if turns_on { by.is_some() } else { before.has_admin() })
 }

@@ -3,8 +3,8 @@
 //!
 //! The state stores the rules, and reports what a principal [may do](Grants). The member that
 //! receives a request authorizes it before proposing it. The request carries the revision of the
-//! rules that allowed it ([`Caller`]). If the rules have changed since that revision, the state
-//! refuses the request. So a request is never applied after a change that forbids it.
+//! rules that allowed it ([`Caller`]). If the caller has lost a right since then, the state refuses
+//! the request. So a request is never applied after a change that forbids it.
 //!
 //! The state itself makes only one authorization decision: which sessions a caller may act for. It
 //! makes that decision because it knows all sessions.
@@ -14,11 +14,12 @@
 mod change;
 mod grants;
 mod queries;
+mod revocations;
 mod rules;
 mod sessions;
 
 pub use grants::{Grants, GrantsOf, InForce, InForceAnswer};
-pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, UserNamed};
+pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, PasswordsOf, UserNamed};
 pub(crate) use rules::Rules;
-pub use rules::{AccessChange, Caller, Rights, Role, Rule, User};
-pub use sessions::{ActsFor, SessionOwner, SessionOwnerAnswer};
+pub use rules::{AccessChange, Caller, Revoked, Rights, Role, Rule, User};
+pub use sessions::{ActsFor, MayClose, SessionOwner, SessionOwnerAnswer};

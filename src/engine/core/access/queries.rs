@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::rules::{Rights, Role, Rules, User};
 use crate::command::Span;
 use crate::query::Query;
@@ -33,6 +35,15 @@ pub struct AllowedAnswer {
 #[derive(Clone, Debug)]
 pub struct UserNamed(pub String);
 
+/// Reads the hashes of a user's passwords: the present one, and then the old one if there is one.
+/// Refused with [`Refusal::UserUnknown`] if the user doesn't exist.
+#[derive(Clone, Copy, Debug)]
+pub struct PasswordsOf<'a>(pub &'a str);
+
+/// Reads whether any user exists.
+#[derive(Clone, Copy, Debug)]
+pub struct HasUsers;
+
 /// Reads all users and roles, sorted by name. Answer: [`AccessAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Access;
@@ -48,6 +59,8 @@ pub struct AccessAnswer {
     pub users: Vec<Arc<User>>,
     /// All roles.
     pub roles: Vec<Arc<Role>>,
+    /// The sorted names of the users that have an old password.
+    pub with_old_password: Vec<String>,
 }
 
 impl Query for Allowed {
@@ -68,12 +81,30 @@ impl Query for UserNamed {
     }
 }
 
+impl Query for PasswordsOf<'_> {
+    type Answer = Vec<Bytes>;
+
+    fn answer(&self, state: &State) -> Result<Vec<Bytes>, Refusal> {
+        let user = state.rules.users.get(self.0).ok_or_else(|| Refusal::UserUnknown(self.0.to_owned()))?;
+        Ok([&user.password].into_iter().chain(state.rules.old_passwords.get(self.0)).cloned().collect())
+    }
+}
+
+impl Query for HasUsers {
+    type Answer = bool;
+
+    fn answer(&self, state: &State) -> Result<bool, Refusal> {
+        Ok(!state.rules.users.is_empty())
+    }
+}
+
 impl Query for Access {
     type Answer = AccessAnswer;
 
     fn answer(&self, state: &State) -> Result<AccessAnswer, Refusal> {
-        let Rules { revision, enforced, users, roles } = &state.rules;
+        let Rules { revision, enforced, users, roles, old_passwords, .. } = &state.rules;
+        let with_old_password = old_passwords.keys().cloned().collect();
         let (users, roles) = (users.values().cloned().collect(), roles.values().cloned().collect());
-        Ok(AccessAnswer { revision: *revision, enforced: *enforced, users, roles })
+        Ok(AccessAnswer { revision: *revision, enforced: *enforced, users, roles, with_old_password })
     }
 }

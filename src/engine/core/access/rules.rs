@@ -15,6 +15,15 @@ pub struct Caller {
     pub principal: String,
     /// Revision of the rules that authorized the request.
     pub rules: u64,
+    /// The caller has a member's machine token, so no rule applies to it. From level 6 on.
+    pub is_machine: bool,
+}
+
+impl Caller {
+    /// Creates a caller without the machine token.
+    pub fn new(principal: impl Into<String>, rules: u64) -> Self {
+        Self { principal: principal.into(), rules, is_machine: false }
+    }
 }
 
 /// Permissions on keys, and on locks and elections with the same names.
@@ -64,8 +73,17 @@ pub struct User {
 /// A change of users, roles or rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessChange {
-    /// Add a user, or replace the one with this name.
+    /// Add a user, or replace the one with this name. Another password ends the old one too.
     PutUser(User),
+    /// Give a user a new password, and keep the present one as its old password.
+    AddPassword {
+        /// The user's name.
+        user: String,
+        /// The new password's hash.
+        password: Bytes,
+    },
+    /// Remove a user's old password, if it has one.
+    RetirePassword(String),
     /// Remove a user.
     DeleteUser(String),
     /// Add a role, or replace the one with this name.
@@ -76,6 +94,18 @@ pub enum AccessChange {
     Enforce(bool),
 }
 
+/// The callers that a revocation concerns.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Revoked {
+    /// All callers. Enforcement began or ended, or this record did.
+    Everybody,
+    /// All callers that are no users. They share one revision, so that deleted users leave nothing
+    /// behind.
+    Strangers,
+    /// One user.
+    User(String),
+}
+
 /// The access control part of the state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rules {
@@ -84,6 +114,10 @@ pub(crate) struct Rules {
     pub enforced: bool,
     pub users: OrdMap<String, Arc<User>>,
     pub roles: OrdMap<String, Arc<Role>>,
+    /// The hashes of the passwords that still count beside their users' present ones.
+    pub old_passwords: OrdMap<String, Bytes>,
+    /// The revision of the rules at each caller's last loss.
+    pub revocations: OrdMap<Revoked, u64>,
 }
 
 impl Rules {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::{Caller, Rights};
 use crate::command::{Command, Request, SessionId, SessionKind, Span, Which};
-use crate::levels::LEVEL_TREE;
+use crate::levels::{LEVEL_ACCESS, LEVEL_TREE};
 use crate::preconditions::find_session;
 use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Checks that a principal may renew and close a session. Refused with [`Refusal::SessionUnknown`]
+/// Checks that a principal may renew a session. Refused with [`Refusal::SessionUnknown`]
 /// if the session doesn't exist.
 #[derive(Clone, Copy, Debug)]
 pub struct ActsFor<'a> {
@@ -27,6 +27,19 @@ impl Query for ActsFor<'_> {
     fn answer(&self, state: &State) -> Result<bool, Refusal> {
         state.sessions.get(self.session).ok_or(Refusal::SessionUnknown(self.session))?;
         Ok(!state.rules.enforced || state.acts_for(self.principal, self.session, true))
+    }
+}
+
+/// Checks that a principal may close a session. Refused like [`ActsFor`].
+#[derive(Clone, Copy, Debug)]
+pub struct MayClose<'a>(pub ActsFor<'a>);
+
+impl Query for MayClose<'_> {
+    type Answer = bool;
+
+    fn answer(&self, state: &State) -> Result<bool, Refusal> {
+        let ActsFor { principal, session } = self.0;
+        Ok(state.read(&self.0)? && (!state.rules.enforced || state.may_end_holdings(principal, session)))
     }
 }
 
@@ -56,13 +69,21 @@ impl Query for SessionOwner {
 impl State {
     /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
-        let Some(Caller { principal, .. }) = &request.by else {
+        let Some(Caller { principal, is_machine, .. }) = &request.by else {
             // A request without a caller is one of two things: a member's own request, or a
             // client's request from a member that didn't know yet that rules are enforced. Refuse
             // the client's request, so that the member authorizes it and tries again.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
+        if *is_machine {
+            return Ok(());
+        }
+        if let Command::CloseSession { id } = request.command
+            && !self.may_end_holdings(principal, id)
+        {
+            return Err(Refusal::SessionForeign(id));
+        }
         let ends = matches!(request.command, Command::CloseSession { .. });
         match find_session(request, &|id| !self.acts_for(principal, *id, ends)) {
             Some(foreign) => Err(Refusal::SessionForeign(foreign)),
@@ -70,10 +91,10 @@ impl State {
         }
     }
 
-    /// Checks that the rules haven't changed since they authorized the request.
+    /// Checks that the request's authorization still holds.
     pub(crate) fn admit_rules(&self, request: &Request) -> Result<(), Refusal> {
         let rules = self.rules.revision;
-        if request.by.as_ref().is_none_or(|by| by.rules == rules) {
+        if request.by.as_ref().is_none_or(|by| by.rules == rules || self.outlasts_change(by, &request.command)) {
             return Ok(());
         }
         #[cfg(madsim)]
@@ -81,6 +102,33 @@ impl State {
         #[cfg(madsim)]
         ringfence_probes::plant!(RulesNotLookedAtAgain => return Ok(()));
         Err(Refusal::RulesChanged { rules })
+    }
+
+    /// Whether a command may run although the rules have changed since its authorization.
+    fn outlasts_change(&self, by: &Caller, command: &Command) -> bool {
+        match command {
+            _ if self.level < LEVEL_ACCESS => false,
+            // The member has made this change from the users and roles that it read.
+            Command::ChangeAccess(_) => false,
+            // One request renews for many callers. A renewal too many never makes two owners.
+            Command::RenewSessions { .. } => true,
+            _ => by.is_machine || self.rules.has_kept_rights(&by.principal, by.rules),
+        }
+    }
+
+    /// Whether a principal may end what a session holds. A session without an owner lets anybody
+    /// act for it, so closing it takes the right to release each claim and to delete each key.
+    fn may_end_holdings(&self, principal: &str, id: SessionId) -> bool {
+        let session = self.sessions.get(id).filter(|it| it.kind == SessionKind::Own && it.principal.is_empty());
+        let Some(session) = session.filter(|it| self.level >= LEVEL_ACCESS && !it.keys.is_empty()) else {
+            return true;
+        };
+        let grants = self.rules.grants(principal);
+        self.rules.is_admin(principal)
+            || session.keys.iter().all(|key| match self.claim_of(key) {
+                Some((name, _)) => grants.allow(&Span::Key(name), Rights { lock: true, ..Rights::default() }),
+                None => grants.allow(&Span::Key(key.clone()), Rights { write: true, ..Rights::default() }),
+            })
     }
 
     /// Whether a principal may act for a session. `changes_lifetime` is true if the action changes

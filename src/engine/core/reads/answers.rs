@@ -227,7 +227,7 @@ impl Query for Memory {
 
     fn answer(&self, state: &State) -> Result<MemoryAnswer, Refusal> {
         let keys = state.keyspace.live_memory + state.ends.memory + state.nodes.memory;
-        Ok(MemoryAnswer { keys, sessions: state.sessions.memory })
+        Ok(MemoryAnswer { keys, sessions: state.sessions.counted_memory() })
     }
 }
 

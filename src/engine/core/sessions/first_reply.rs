@@ -27,6 +27,11 @@ enum Stored {
         key: Bytes,
         revision: Revision,
     },
+    /// An evicted reply, which needs no allocation either.
+    NotKept {
+        revision: Revision,
+        succeeded: bool,
+    },
     Other(Arc<Result<Reply, Refusal>>),
 }
 
@@ -37,6 +42,9 @@ impl FirstReply {
         {
             return Self { command, stored: Stored::Put { key: key.clone(), revision: *revision } };
         }
+        if let Err(Refusal::ReplyNotKept { revision, succeeded }) = *result {
+            return Self { command, stored: Stored::NotKept { revision, succeeded } };
+        }
         Self { command, stored: Stored::Other(Arc::new(result.clone())) }
     }
 
@@ -46,6 +54,7 @@ impl FirstReply {
                 let results = vec![OpReply::Put { key: key.clone(), prev: None }];
                 Ok(Reply::Txn(TxnReply { succeeded: true, revision: *revision, results }))
             }
+            &Stored::NotKept { revision, succeeded } => Err(Refusal::ReplyNotKept { revision, succeeded }),
             Stored::Other(result) => Result::clone(result),
         }
     }
@@ -59,8 +68,17 @@ impl FirstReply {
     pub(super) fn bytes(&self) -> usize {
         match &self.stored {
             Stored::Put { key, .. } => 2 * PART_BYTES + key.len(),
+            Stored::NotKept { .. } => 0,
             Stored::Other(result) => result.as_ref().as_ref().map_or(0, reply_bytes),
         }
+    }
+
+    /// Returns the memory that this takes beyond [`Self::bytes`].
+    pub(super) fn overhead(&self) -> usize {
+        const SLOT_BYTES: usize = 64;
+        const REFUSAL_BYTES: usize = 256;
+        let is_refusal = matches!(&self.stored, Stored::Other(result) if result.is_err());
+        SLOT_BYTES + if is_refusal { REFUSAL_BYTES } else { 0 }
     }
 
     /// Replaces a successful reply with [`Refusal::ReplyNotKept`].

@@ -12,6 +12,7 @@ pub(crate) mod bound_keys;
 pub(crate) mod ends;
 pub(crate) mod expiry;
 pub(crate) mod first_reply;
+mod kept;
 pub(crate) mod lifecycle;
 pub(crate) mod retry;
 
@@ -21,9 +22,11 @@ use imbl::{OrdMap, OrdSet};
 
 use self::bound_keys::BoundKeys;
 use self::first_reply::FirstReply;
+use self::kept::KeptReplies;
 use self::retry::Retries;
 use crate::command::{OpenSession, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
+use crate::limits::EVICTIONS_PER_REQUEST_MAX;
 use crate::refusal::Refusal;
 
 /// All sessions, indexed by id and by deadline.
@@ -34,7 +37,8 @@ pub(crate) struct Sessions {
     /// How many sessions have each TTL.
     ttls: OrdMap<u64, u64>,
     /// The sessions' approximate memory use; see [`Session::memory`].
-    pub memory: u64,
+    memory: u64,
+    kept: KeptReplies,
     /// The number of attached sessions.
     pub attached: usize,
 }
@@ -135,11 +139,25 @@ impl Sessions {
     /// unknown.
     pub fn retries<T>(&mut self, id: SessionId, change: impl FnOnce(&mut Retries) -> T) -> Option<T> {
         let retries = &mut self.get_mut(id)?.retries;
-        let before = retries.memory();
+        let (memory_before, bytes_before) = (retries.memory(), retries.bytes());
         let changed = change(retries);
-        let after = retries.memory();
-        self.memory = (self.memory + after).saturating_sub(before);
+        let (memory, bytes) = (retries.memory(), retries.bytes());
+        self.memory = (self.memory + memory).saturating_sub(memory_before);
+        self.kept.resize(id, bytes_before, bytes);
         Some(changed)
+    }
+
+    /// Evicts replies until those of all sessions together are within their limit.
+    pub fn bound_replies(&mut self) {
+        for _ in 0..EVICTIONS_PER_REQUEST_MAX {
+            let Some(id) = self.kept.must_evict() else { return };
+            self.retries(id, Retries::evict_oldest).expect("a session that keeps replies exists");
+        }
+    }
+
+    /// The memory that counts towards the state's limit.
+    pub fn counted_memory(&self) -> u64 {
+        self.memory - self.kept.bytes_within_limit()
     }
 
     /// Returns the session if it exists and hasn't expired.
@@ -159,6 +177,7 @@ impl Sessions {
         self.deadlines.insert((deadline_ms, id));
         *self.ttls.entry(session.ttl_ms).or_insert(0) += 1;
         self.memory += session.memory();
+        self.kept.resize(id, 0, session.retries.bytes());
         self.attached += usize::from(session.kind == SessionKind::Attached);
         self.by_id.insert(id, Timed { deadline_ms, ttl_ms: session.ttl_ms, session: Arc::new(session) });
     }
@@ -170,6 +189,7 @@ impl Sessions {
         };
         debug_assert!(session.keys.is_empty(), "a session's keys are deleted before the session");
         self.memory = self.memory.saturating_sub(session.memory());
+        self.kept.resize(id, session.retries.bytes(), 0);
         self.attached -= usize::from(session.kind == SessionKind::Attached);
         self.deadlines.remove(&(deadline_ms, id));
         let same = self.ttls.get(&session.ttl_ms).copied().unwrap_or(0);
@@ -242,6 +262,11 @@ impl Sessions {
         let memory: u64 = self.iter().map(|(_, session)| session.memory()).sum();
         if memory != self.memory {
             return Err(format!("sessions take {memory} bytes of memory, counted as {}", self.memory));
+        }
+        let mut kept = KeptReplies::default();
+        self.iter().for_each(|(id, session)| kept.resize(id, 0, session.retries.bytes()));
+        if kept != self.kept {
+            return Err("the count of kept replies doesn't match the sessions".to_owned());
         }
         let attached = self.iter().filter(|(_, session)| session.kind == SessionKind::Attached).count();
         if attached != self.attached {

@@ -19,9 +19,6 @@ use super::first_reply::FirstReply;
 use crate::limits::{RETRY_REPLIES_MAX, RETRY_REPLY_BYTES_SMALL};
 use crate::refusal::Refusal;
 
-/// The overhead per reply in [`Retries::memory`].
-const REPLY_BYTES: usize = 320;
-
 /// One session's retry table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Retries {
@@ -31,6 +28,8 @@ pub(crate) struct Retries {
     replies: VecDeque<(u64, FirstReply)>,
     /// The total size of the replies.
     bytes: usize,
+    /// The total [overhead](FirstReply::overhead) of the replies.
+    overhead: usize,
 }
 
 impl Retries {
@@ -65,7 +64,7 @@ impl Retries {
         // Drop first, so that a full table doesn't grow.
         let oldest = self.oldest().max(keeps_from);
         while let Some((_, gone)) = self.replies.pop_front_if(|(sequence, _)| *sequence < oldest) {
-            self.bytes -= gone.bytes();
+            self.discount(&gone);
         }
         self.insert(sequence, first);
         if self.replies.capacity() > 4 * self.replies.len() {
@@ -98,7 +97,18 @@ impl Retries {
 
     /// Approximate memory use, in bytes.
     pub fn memory(&self) -> u64 {
-        (self.replies.len() * REPLY_BYTES + self.bytes) as u64
+        (self.overhead + self.bytes) as u64
+    }
+
+    /// The total size of the replies, which eviction can free.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Evicts the oldest reply that has a size.
+    pub fn evict_oldest(&mut self) {
+        let oldest = self.iter().find(|(_, first)| first.bytes() > 0).map(|(sequence, _)| sequence);
+        self.give_up(oldest.expect("only a table with replies is asked to evict one"));
     }
 
     /// Checks the module's invariants.
@@ -109,6 +119,9 @@ impl Retries {
         let bytes: usize = self.iter().map(|(_, first)| first.bytes()).sum();
         if bytes != self.bytes || bytes > bytes_max {
             return Err(format!("replies have {bytes} bytes, counted as {}, of {bytes_max}", self.bytes));
+        }
+        if self.overhead != self.iter().map(|(_, first)| first.overhead()).sum::<usize>() {
+            return Err(format!("the replies' overhead is miscounted as {}", self.overhead));
         }
         let known = |sequence: &u64| (self.oldest()..=self.highest).contains(sequence);
         match self.iter().map(|(sequence, _)| sequence).find(|sequence| !known(sequence)) {
@@ -127,10 +140,19 @@ impl Retries {
 
     fn insert(&mut self, sequence: u64, first: FirstReply) {
         self.bytes += first.bytes();
+        self.overhead += first.overhead();
         match self.place(sequence) {
-            Ok(place) => self.bytes -= std::mem::replace(&mut self.replies[place].1, first).bytes(),
+            Ok(place) => {
+                let replaced = std::mem::replace(&mut self.replies[place].1, first);
+                self.discount(&replaced);
+            }
             Err(place) => self.replies.insert(place, (sequence, first)),
         }
+    }
+
+    fn discount(&mut self, gone: &FirstReply) {
+        self.bytes -= gone.bytes();
+        self.overhead -= gone.overhead();
     }
 
     /// Evicts replies until the table fits in `bytes_max`. If the newest reply alone is too large,

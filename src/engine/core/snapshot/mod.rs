@@ -9,7 +9,8 @@
 //! 4. Each session, followed by its stored replies in sequence order.
 //! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
 //!    followed by its calls.
-//! 6. The roles and the users, sorted by name. Then the nodes and the expiry times, sorted by key.
+//! 6. The roles, the users, their old passwords and the revocations, sorted by name. Then the nodes
+//!    and the expiry times, sorted by key.
 //! 7. The instance id, then one [`Trailer`].
 //!
 //! Indexes, owners and counters are derived from these records. Records are plain values that the
@@ -29,12 +30,12 @@ use bytes::Bytes;
 
 pub use self::restore::Damaged;
 
-use crate::access::{Role, User};
+use crate::access::{Revoked, Role, User};
 use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
 use crate::command::{Mode, Revision, SessionId, SessionKind, Token};
 use crate::keyspace::version::KeyVersion;
-use crate::levels::LEVEL_CALLS;
+use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -65,6 +66,10 @@ pub enum Record {
     Role(Arc<Role>),
     /// One user. Roles precede users.
     User(Arc<User>),
+    /// A user's name, and the hash of its old password. Backups omit it.
+    OldPassword(String, Bytes),
+    /// The revision of the rules at which these callers last lost a right. Backups omit it.
+    Revocation(Revoked, u64),
     /// A node's key, and the node's metadata that isn't stored with the key.
     Node(Bytes, NodeRecord),
     /// A key, and its expiry time by the state's clock in milliseconds.
@@ -233,6 +238,9 @@ impl State {
         let claims = claims.filter(|_| !ringfence_probes::plant!(QueueMissingInSnapshot));
         let roles = self.rules.roles.values().map(|role| Record::Role(role.clone()));
         let users = self.rules.users.values().map(|user| Record::User(user.clone()));
+        let old = self.rules.old_passwords.iter().map(|(user, hash)| Record::OldPassword(user.clone(), hash.clone()));
+        let revocations = self.rules.revocations.iter().map(|(whom, at)| Record::Revocation(whom.clone(), *at));
+        let users = users.chain(old.chain(revocations).filter(move |_| level >= LEVEL_ACCESS));
         let nodes = self.nodes.iter().map(|(key, node)| Record::Node(key.clone(), node.record.clone()));
         let ends = self.ends.iter().map(|(key, end_ms)| Record::End(key.clone(), end_ms));
         let mut records = 0;

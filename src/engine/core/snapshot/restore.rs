@@ -7,7 +7,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::access::{AccessChange, Role, Rules, User};
+use crate::access::{AccessChange, Revoked, Role, Rules, User};
 use crate::claims::calls::{CLAIM_CALLS_MAX, Call};
 use crate::claims::keys::{claim_key, split_claim_key};
 use crate::claims::queues::QueuedClaim;
@@ -15,7 +15,7 @@ use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::span::below;
 use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::{LEVEL_CALLS, LEVEL_INSTANCE};
+use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE};
 use crate::limits;
 use crate::sessions;
 use crate::sessions::first_reply::FirstReply;
@@ -82,7 +82,7 @@ impl Restoring {
             Record::Permits(_) => 3,
             Record::Claim(_) | Record::Calls(_) => 4,
             Record::Role(_) => 5,
-            Record::User(_) => 6,
+            Record::User(_) | Record::OldPassword(..) | Record::Revocation(..) => 6,
             Record::Node(..) => 7,
             Record::End(..) => 8,
             Record::Instance(_) => 9,
@@ -103,6 +103,8 @@ impl Restoring {
             Record::Calls(calls) => self.calls(calls),
             Record::Role(role) => self.access(AccessChange::PutRole(Role::clone(&role))),
             Record::User(user) => self.access(AccessChange::PutUser(User::clone(&user))),
+            Record::OldPassword(user, password) => self.old_password(user, password),
+            Record::Revocation(revoked, revision) => self.revocation(revoked, revision),
             Record::Node(key, record) if self.state.nodes.get(&key).is_none() => {
                 self.state.nodes.set(&key, Counted { record, children: 0 });
                 Ok(())
@@ -194,6 +196,23 @@ impl Restoring {
         let changed = rules.changed(&record).map_err(refused)?;
         *rules = Rules { revision: rules.revision, ..changed };
         Ok(())
+    }
+
+    fn old_password(&mut self, user: String, password: Bytes) -> Result<(), String> {
+        let rules = &mut self.state.rules;
+        if self.state.level < LEVEL_ACCESS || !rules.users.contains_key(&user) {
+            return Err(format!("the old password of {user} has no user, or is below its level"));
+        }
+        rules.old_passwords.insert(user, password).map_or(Ok(()), |_| Err("a user has two old passwords".to_owned()))
+    }
+
+    fn revocation(&mut self, revoked: Revoked, revision: u64) -> Result<(), String> {
+        let rules = &mut self.state.rules;
+        let has_user = !matches!(&revoked, Revoked::User(name) if !rules.users.contains_key(name));
+        if self.state.level < LEVEL_ACCESS || !has_user || revision > rules.revision {
+            return Err(format!("the revocation for {revoked:?} doesn't fit the rules"));
+        }
+        rules.revocations.insert(revoked, revision).map_or(Ok(()), |_| Err("a revocation is there twice".to_owned()))
     }
 
     fn permits(&mut self, record: Permits) -> Result<(), String> {

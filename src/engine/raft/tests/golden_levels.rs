@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
+    Caller, Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
     SessionKind, State, Txn,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
@@ -122,6 +122,31 @@ fn level_5() {
 
     let is_calls = |record| matches!(record, Ok(Record::Calls(_)));
     assert!(state.records().any(is_calls) && !state.backup_records().any(is_calls));
+    assert_eq!(state.backup_level(), 2);
+}
+
+#[test]
+fn level_6() {
+    let user = || "alice".to_owned();
+    let commands = [
+        Command::ChangeAccess(AccessChange::AddPassword { user: user(), password: "second".into() }),
+        Command::ChangeAccess(AccessChange::RetirePassword(user())),
+        Command::ChangeAccess(AccessChange::AddPassword { user: user(), password: "third".into() }),
+    ];
+    let mut requests = vec![Request::from(Command::RaiseLevel { level: 6 })];
+    requests.extend(commands.map(Request::from));
+    let by = Some(Caller { is_machine: true, ..Caller::default() });
+    requests.push(Request { by, ..Command::AdvanceRevision { to: 0 }.into() });
+    assert!(requests[1..].iter().all(|request| request.level() == 6));
+    let mut state = state();
+    let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.clone() }).replies;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    check_log(6, &requests);
+    check_snapshot(6, &state);
+    check_peer_messages(6, &requests, &results);
+
+    let is_new = |record| matches!(record, Ok(Record::OldPassword(..) | Record::Revocation(..)));
+    assert!(state.records().any(is_new) && !state.backup_records().any(is_new));
     assert_eq!(state.backup_level(), 2);
 }
 

@@ -349,7 +349,7 @@ mod tests {
     }
 
     fn for_principal(principal: &str, replica: &Replica, then: Vec<Op>) -> Request {
-        let by = Some(Caller { principal: principal.to_owned(), rules: replica.rules().rules });
+        let by = Some(Caller::new(principal, replica.rules().rules));
         Request { by, ..txn(then).into() }
     }
 

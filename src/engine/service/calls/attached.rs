@@ -9,7 +9,7 @@ use ringfence_core::{
 use super::service::Service;
 use crate::{
     access::{
-        authorization::{self, Guarded},
+        authorization::{self, Guarded, Need},
         quotas::WatchPlace,
     },
     errors::{Result, ServiceError},
@@ -24,7 +24,7 @@ impl Service {
     }
 
     /// Creates the tree's root and the protocol's empty system nodes, if they are missing from this
-    /// member's state. Needs no permission. Returns false if ordinary keys already occupy the
+    /// member's state. That takes a role. Returns false if ordinary keys already occupy the
     /// tree's key range.
     pub async fn found_tree(&self, system_nodes: &[(&'static str, Acl)]) -> Result<bool> {
         let member = self.member();
@@ -43,7 +43,9 @@ impl Service {
         let mut request = Request::from(Command::Tree(Tree { ops, ..Tree::default() }));
         member.check(&request).await?;
         let rules = member.replica.rules().rules;
-        request.by = authorization::caller(self.principal(), &request.command, rules).filter(|_| rules > 0);
+        self.require(&Need::Role).await?;
+        request.by =
+            authorization::caller(self.member(), self.principal(), &request.command, rules).filter(|_| rules > 0);
         let Reply::Tree(TreeReply { results, .. }) = member.proposer.propose_one(request).await?? else {
             return Err(ServiceError::UnexpectedReply);
         };

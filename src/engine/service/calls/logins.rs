@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_core::{
     Refusal,
-    access::{AccessAnswer, AccessChange, User, UserNamed},
+    access::{AccessAnswer, AccessChange, PasswordsOf, User, UserNamed},
 };
 
 use crate::{
@@ -64,6 +64,19 @@ impl Service {
         own.change_rules(Vec::new(), &change).await
     }
 
+    /// Gives a user a new password, and keeps the present one valid until it is retired. Returns
+    /// the rules' revision. A repeat of this call changes nothing.
+    pub async fn add_password(&self, user: String, password: String) -> Result<u64> {
+        self.member().catch_up().await?;
+        self.administer().await?;
+        let present = self.member().replica.read(&UserNamed(user.clone()))?;
+        if self.identities().logins.open(&present, password.clone()).await?.is_some() {
+            return Ok(self.member().replica.rules().rules);
+        }
+        let password = self.password_record(password).await?;
+        self.change_access(|_| Ok(AccessChange::AddPassword { user: user.clone(), password: password.clone() })).await
+    }
+
     /// Hashes a password into the record that the state stores. Neither the password nor a login
     /// token can be derived from the record.
     ///
@@ -90,22 +103,29 @@ impl Service {
         Ok(tokens::give(&user.name, life.min(TOKEN_LIFE_MAX), &password))
     }
 
+    /// Returns the user, with the record that the password fits.
     async fn check_password(
         &self,
         user: String,
         password: String,
         trace: Option<Trace>,
-    ) -> Result<(Arc<User>, Arc<passwords::Password>)> {
+    ) -> Result<(User, Arc<passwords::Password>)> {
         // Treat an unknown user as a user with an empty name. This keeps the given name out of the
         // audit trail, where it doesn't belong because it may be a password typed into the wrong
         // field. It also makes the refusal take as long as for a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
+        let records = self.member().replica.read(&PasswordsOf(&user)).unwrap_or_else(|_| vec![Bytes::new()]);
         let user = self.member().replica.read(&UserNamed(user)).unwrap_or_else(nobody);
-        let Some(password) = self.identities().logins.open(&user, password).await? else {
-            let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
-            self.audit().record_refusal(&Principal::named(&*user.name).in_trace(trace), &wrong);
-            return Err(wrong);
-        };
-        Ok((user, password))
+        let mut tried = records.into_iter().map(|password| User { password, ..User::clone(&user) }).collect::<Vec<_>>();
+        // The instances that still have the old password needn't pay for a wrong guess at the new.
+        tried.sort_by_cached_key(|user| !self.identities().logins.remembers(user, &password));
+        for user in tried {
+            if let Some(password) = self.identities().logins.open(&user, password.clone()).await? {
+                return Ok((user, password));
+            }
+        }
+        let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
+        self.audit().record_refusal(&Principal::named(&*user.name).in_trace(trace), &wrong);
+        Err(wrong)
     }
 }

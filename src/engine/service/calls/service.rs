@@ -181,6 +181,16 @@ impl Service {
         self.check_locally(query).map(|()| answer)
     }
 
+    /// Like [`Service::look`], for a stream that began while the caller's token was valid.
+    pub(crate) fn look_again<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
+        let (member, principal) = (self.member(), &self.principal);
+        let answer = member.read(query);
+        if member.replica.rules().enforced {
+            self.audited(principal.authorize_despite_expiry(&member.replica, &query.needs()))?;
+        }
+        Ok(answer?)
+    }
+
     /// Reads a session with its keys. The caller must be allowed to read all of those keys.
     pub async fn session(&self, id: SessionId, freshness: Freshness) -> Result<(SessionView, Header)> {
         self.fresh(freshness).await?;
@@ -323,6 +333,13 @@ impl Service {
         self.for_principal(Principal::named(name))
     }
 
+    /// The service for a simulated login, which lasts this long if the user keeps this record.
+    #[cfg(madsim)]
+    pub fn as_login(&self, name: &str, record: &'static [u8], life_s: i64) -> Self {
+        let until = (crate::proposer::wall_ms() / 1000).saturating_add_signed(life_s);
+        self.for_principal(Principal::proven(name, until, Box::new(move |stored| stored == record)))
+    }
+
     /// The simulation has no passwords, so it accepts each one.
     #[cfg(madsim)]
     pub async fn log_in(&self, user: String, _password: String) -> Result<Self> {
@@ -387,6 +404,11 @@ impl Service {
     pub fn leaving_after(&self, patience: Patience, at_least: Duration) -> BoxFuture<'static, Leaving> {
         let shared = self.shared.clone();
         Box::pin(async move { shared.member.leaving_after(patience, at_least).await })
+    }
+
+    /// The cluster's feature level, as far as this member has applied the log.
+    pub fn level(&self) -> u32 {
+        self.member().replica.level()
     }
 
     pub fn is_stopping(&self) -> bool {

@@ -111,7 +111,7 @@ impl Service {
                 let access = member.replica.read(&Access)?;
                 self.check_locally(&needs)?;
                 let mut request = self.accept(Command::ChangeAccess(change(&access)?).into()).await?;
-                request.by = authorization::caller(principal, &request.command, access.revision);
+                request.by = authorization::caller(member, principal, &request.command, access.revision);
                 let events = self.audit().prepare(principal, std::slice::from_ref(&request));
                 let replies = member.proposer.propose_for(principal.name(), principal.trace(), vec![request]).await;
                 let replies = replies.map_err(ServiceError::from);

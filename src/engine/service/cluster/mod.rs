@@ -2,6 +2,7 @@
 
 pub mod alarms;
 mod clocks;
+pub mod exposure;
 #[cfg(test)]
 mod level_tests;
 pub mod levels;

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
+    time::SystemTime,
 };
 
 use ringfence_consensus::{Member, Membership};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 pub use super::clocks::Clocks;
 use super::{
     alarms,
+    exposure::Exposure,
     readiness::{NotReady, Readiness},
 };
 use crate::{access::quotas::Bounds, limits::state_bound::StateBound};
@@ -29,6 +31,7 @@ pub struct Account {
     pub bound: StateBound,
     pub bounds: Bounds,
     pub clocks: Clocks,
+    pub exposure: Exposure,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
     /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.
@@ -55,6 +58,7 @@ impl Account {
         let own = known.into_iter().find(|member| member.id == status.id);
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
+        let open = self.exposure.alarm(self.replica.rules().enforced, SystemTime::now() - self.started.elapsed());
         let report = v1::MemberStatus {
             member: Some(member(own)),
             reachable: true,
@@ -87,7 +91,7 @@ impl Account {
             caught_up: Some(self.readiness.is_caught_up()),
             bounded: self.bounds.refused(),
             waits_for: status.waits_for.unwrap_or_default(),
-            alarms: status.alarms.into_iter().chain(self.clocks.alarm()).map(alarms::message).collect(),
+            alarms: status.alarms.into_iter().chain(self.clocks.alarm()).chain(open).map(alarms::message).collect(),
             removed: status.removed,
             cut_off: self.node.leadership().cut_off,
             unreached: status.unreached,

@@ -69,7 +69,7 @@ struct Rivals<'a> {
 impl Rivals<'_> {
     /// The first waiter, if it outranks the leader.
     fn first(&self) -> Result<Option<ClaimView>> {
-        let (queue, _) = self.service.look(&self.query)?;
+        let (queue, _) = self.service.look_again(&self.query)?;
         let leader = queue.owners.first().filter(|leader| leader.token == self.token);
         let priority = priority_of(&leader.ok_or(Refusal::TokenStale { token: self.token })?.suffix).unwrap_or(0);
         Ok(queue.waiters.into_iter().next().filter(|first| priority_of(&first.suffix) > Some(priority)))

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_core::{
     KeyVersion, SessionId, SessionKind, Span, State,
-    access::{Access, ActsFor, GrantsOf, Rights},
+    access::{Access, ActsFor, GrantsOf, MayClose, Rights},
     inspect::{ClaimRef, QueueRef, SessionRef},
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
     tree::NodeCount,
@@ -254,7 +254,8 @@ impl Visible {
         if self.state.session_ref(session).is_some_and(|session| session.kind() == SessionKind::Attached) {
             return self.may.admin;
         }
-        self.state.read(&ActsFor { principal: &self.may.user, session }).unwrap_or(false)
+        let is_machine = self.may.admin && self.may.user.is_empty();
+        is_machine || self.state.read(&MayClose(ActsFor { principal: &self.may.user, session })).unwrap_or(false)
     }
 
     /// The time at which this member started, and so began taking samples.

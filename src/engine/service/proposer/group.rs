@@ -228,7 +228,10 @@ fn access_weight(change: &AccessChange) -> usize {
         AccessChange::PutRole(role) => {
             role.name.len() + role.rules.iter().map(|rule| span_weight(&rule.span)).sum::<usize>()
         }
-        AccessChange::DeleteUser(name) | AccessChange::DeleteRole(name) => name.len(),
+        AccessChange::AddPassword { user, password } => user.len() + password.len(),
+        AccessChange::RetirePassword(name) | AccessChange::DeleteUser(name) | AccessChange::DeleteRole(name) => {
+            name.len()
+        }
         AccessChange::Enforce(_) => 0,
     }
 }

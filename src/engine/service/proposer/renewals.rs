@@ -208,8 +208,7 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
     ids.sort_unstable();
     ids.dedup();
     // Each renewal was checked against some revision of the access rules, and the batch carries the
-    // oldest of these. If that revision is still current, every caller was checked against the
-    // current rules.
+    // oldest of these. Below level 6, the state refuses the batch unless that one is current.
     let rules = pending.iter().map(|pending| pending.rules).min().unwrap_or_default();
     let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
     let requests = ids

@@ -34,7 +34,7 @@ impl LeaderStream {
     /// method again after an error.
     pub async fn next(&mut self) -> Result<(QueueAnswer, Header), ServiceError> {
         loop {
-            let (queue, header) = self.service.look(&self.query)?;
+            let (queue, header) = self.service.look_again(&self.query)?;
             let leader = queue.owners.first().map(|leader| (leader.token, leader.mod_revision));
             if self.last.replace(leader) != Some(leader) {
                 return Ok((queue, header));

@@ -214,6 +214,8 @@ impl Watching {
         if !is_drained && !matches!(step, Step::Idle | Step::Over(_)) {
             self.feed.ready();
         }
+        #[cfg(madsim)]
+        plant!(ForbiddenWatchFallsSilent if !(self.is_allowed)() => return Step::Idle);
         // Check the permission after the step, so that the rules are as new as the step's events.
         if (self.is_allowed)() { step } else { Step::Over(End::Forbidden) }
     }

@@ -31,7 +31,7 @@ use ringfence_listen::limits::{CALLS_PER_TURN, STREAMS_PER_CONNECTION_MAX};
 use ringfence_proto::v1::{
     self, PipelineResponse, PipelinedAnswer, PipelinedCall, cluster_server::Cluster as _,
     election_server::Election as _, kv_server::Kv as _, lock_server::Lock as _, pipeline_server,
-    pipelined_answer::Answer, pipelined_call::Call,
+    pipelined_answer::Answer, pipelined_call::Call, session_server::Session,
 };
 use ringfence_replica::tunable;
 use ringfence_service::{Interest, Patience, Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
@@ -149,6 +149,11 @@ impl Services {
             Call::Validate(request) => said(frontend.validate(Request::new(request)).await, Answer::Validate),
             Call::Campaign(request) => said(frontend.campaign(Request::new(request)).await, Answer::Campaign),
             Call::Members(request) => said(cluster.members(Request::new(request)).await, Answer::Members),
+            Call::OpenSession(request) => {
+                said(Session::open(frontend, Request::new(request)).await, Answer::OpenSession)
+            }
+            Call::RenewOnce(request) => said(frontend.renew_once(Request::new(request)).await, Answer::RenewOnce),
+            Call::CloseSession(request) => said(frontend.close(Request::new(request)).await, Answer::CloseSession),
             // `begin` handles cancellations, so they never get here.
             Call::Cancel(v1::PipelineCancel {}) => failed(&Status::cancelled("")),
         }

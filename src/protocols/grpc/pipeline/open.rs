@@ -85,6 +85,9 @@ pub fn method(call: Option<&Call>) -> &'static str {
         Some(Call::Validate(_)) => "Lock/Validate",
         Some(Call::Campaign(_)) => "Election/Campaign",
         Some(Call::Members(_)) => "Cluster/Members",
+        Some(Call::OpenSession(_)) => "Session/Open",
+        Some(Call::RenewOnce(_)) => "Session/RenewOnce",
+        Some(Call::CloseSession(_)) => "Session/Close",
         // Calls from newer clients, which this version doesn't know.
         Some(Call::Cancel(_)) | None => "other",
     }

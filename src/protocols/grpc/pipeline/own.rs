@@ -11,7 +11,10 @@ use ringfence_proto::v1::{
 /// Replaces the call's byte fields with copies.
 pub fn own(call: &mut Call) {
     match call {
-        Call::Cancel(_) | Call::Members(_) => {}
+        Call::Cancel(_) | Call::Members(_) | Call::RenewOnce(_) | Call::CloseSession(_) => {}
+        Call::OpenSession(request) => {
+            request.claim.iter_mut().for_each(|claim| copy([&mut claim.name, &mut claim.value]));
+        }
         Call::Range(request) => range(request),
         Call::Put(request) => put(request),
         Call::Delete(request) => delete(request),

@@ -33,7 +33,7 @@ use ringfence_service::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::io::InspectWriter;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use self::wording::{GrpcWording, WHOLE};
 use crate::{
@@ -45,6 +45,9 @@ use crate::{
 
 /// Maximum number of watches on one stream.
 pub const WATCHES_MAX: usize = 1000;
+
+/// The id of the only watch that a client opens on a link.
+const LINK_WATCH_ID: u64 = 1;
 
 const PROGRESS_MS: u64 = 10_000;
 const PROGRESS_MS_MIN: u64 = 100;
@@ -99,8 +102,16 @@ impl Frontend {
             // Send each revision in one message. A client on a link accepts much larger messages
             // than a gRPC client, and may be too old to ask for fragments.
             let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX), outbox.clone());
-            // On a link, an error just ends the stream.
-            answers.scan((), |(), said| std::future::ready(said.ok()))
+            // A link has no status, so an error ends it. A refused login first ends its one watch.
+            answers.scan((), |(), said| {
+                std::future::ready(match said {
+                    Err(refusal) if refusal.code() == Code::Unauthenticated => {
+                        let response = Some(Answer::Canceled(canceled(Reason::Unavailable, refusal.message(), 0)));
+                        Some(v1::WatchResponse { header: header(&self.service, 0), watch_id: LINK_WATCH_ID, response })
+                    }
+                    said => said.ok(),
+                })
+            })
         });
         let ended = tokio::select! {
             biased;
@@ -111,6 +122,18 @@ impl Frontend {
             tracing::debug!(%error, "a link for watches broke off");
         }
     }
+}
+
+/// Serves a stream for this caller, since the simulated gRPC carries no credentials.
+#[cfg(madsim)]
+pub fn serve(service: Service, requests: Requests) -> Responses {
+    let outbox = service.outbox();
+    Frontend { service }.respond(requests, WHOLE, outbox)
+}
+
+#[cfg(madsim)]
+fn as_outage(error: ServiceError) -> ServiceError {
+    if let ServiceError::Unidentified(why) = error { ServiceError::Apart(why.into()) } else { error }
 }
 
 /// Pauses after each part of a revision, so that a simulated fault can strike between two parts.
@@ -222,6 +245,19 @@ fn catch_up(service: Service, requests: &[Received]) -> impl Future<Output = Cau
     }
 }
 
+/// Why a watch didn't begin.
+enum NotCreated {
+    /// The cluster refuses the stream's token.
+    Login(Status),
+    Other(v1::WatchCanceled),
+}
+
+impl From<v1::WatchCanceled> for NotCreated {
+    fn from(canceled: v1::WatchCanceled) -> Self {
+        Self::Other(canceled)
+    }
+}
+
 /// The open watches of one stream.
 struct Session {
     service: Service,
@@ -265,7 +301,10 @@ impl Session {
         tokio::select! {
             biased;
             request = request => match request {
-                Some((Ok(request), caught_up)) => ControlFlow::Continue(self.request(request, caught_up).await),
+                Some((Ok(request), caught_up)) => match self.request(request, caught_up).await {
+                    Ok(answer) => ControlFlow::Continue(answer),
+                    Err(refusal) => ControlFlow::Break(Some(refusal)),
+                },
                 // If the connection is gone, this status is simply dropped.
                 Some((Err(status), _)) => ControlFlow::Break(Some(errors::requests_ended(status, MESSAGE_BYTES_MAX))),
                 // The client has closed its side, but may keep reading.
@@ -279,17 +318,28 @@ impl Session {
         }
     }
 
-    async fn request(&mut self, request: v1::WatchRequest, caught_up: CaughtUp) -> Option<v1::WatchResponse> {
-        match request.request {
+    /// Handles a request. An error ends the stream.
+    async fn request(
+        &mut self,
+        request: v1::WatchRequest,
+        caught_up: CaughtUp,
+    ) -> Result<Option<v1::WatchResponse>, Status> {
+        Ok(match request.request {
             Some(watch_request::Request::Create(create)) => {
                 let id = create.watch_id;
                 Some(match self.create(create, caught_up).await {
                     Ok(start_revision) => self.answer(id, Answer::Created(v1::WatchCreated { start_revision })),
-                    Err(canceled) => self.answer(id, Answer::Canceled(canceled)),
+                    // A stream keeps its token, so only a new stream helps. Clients then treat the
+                    // refusal like any call's: they replace their token, or tell their user.
+                    Err(NotCreated::Login(refusal)) if self.open.watches.is_empty() => return Err(refusal),
+                    Err(NotCreated::Login(refusal)) => {
+                        self.answer(id, Answer::Canceled(canceled(Reason::Invalid, refusal.message(), 0)))
+                    }
+                    Err(NotCreated::Other(canceled)) => self.answer(id, Answer::Canceled(canceled)),
                 })
             }
             Some(watch_request::Request::Cancel(v1::WatchCancel { watch_id })) => {
-                let open = self.open.watches.remove(&watch_id)?;
+                let Some(open) = self.open.watches.remove(&watch_id) else { return Ok(None) };
                 self.timers.remove(&(open.own.timer, watch_id));
                 let canceled = canceled(Reason::Requested, "", open.resume_revision());
                 Some(self.answer(watch_id, Answer::Canceled(canceled)))
@@ -300,10 +350,10 @@ impl Session {
             }
             // The request is of a kind that only a newer version knows.
             None => Some(self.answer(0, Answer::Canceled(canceled(Reason::Invalid, "the request is not known", 0)))),
-        }
+        })
     }
 
-    async fn create(&mut self, create: v1::WatchCreate, caught_up: CaughtUp) -> Result<u64, v1::WatchCanceled> {
+    async fn create(&mut self, create: v1::WatchCreate, caught_up: CaughtUp) -> Result<u64, NotCreated> {
         let (filter, interval) = self.check(&create).map_err(|why| canceled(Reason::Invalid, &why, 0))?;
         let begin = begin_of(&create);
         let counted = if matches!(begin, Begin::At(_)) { Ok(()) } else { self.service.count_request() };
@@ -313,9 +363,12 @@ impl Session {
         let due = Instant::now() + interval;
         let progress = Progress { interval, due, timer: due };
         let opened = self.open.begin(create.watch_id, filter, begin, delivery, progress).await;
+        #[cfg(madsim)]
+        ringfence_probes::plant!(RefusedLoginLooksLikeOutage => let opened = opened.map_err(as_outage));
         let opened = opened.map_err(|error| match error {
-            ServiceError::Forbidden { .. } => canceled(Reason::Invalid, &error.to_string(), 0),
-            error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision),
+            ServiceError::Unidentified(_) => NotCreated::Login(errors::status(error)),
+            ServiceError::Forbidden { .. } => canceled(Reason::Invalid, &error.to_string(), 0).into(),
+            error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision).into(),
         })?;
         let start_revision = opened.next_revision();
         self.timers.insert((due, create.watch_id));

@@ -55,8 +55,13 @@ impl Session for Member {
         Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn renew_once(&self, _: Request<v1::SessionRenewRequest>) -> Reply<v1::SessionRenewResponse> {
-        not_implemented()
+    async fn renew_once(&self, request: Request<v1::SessionRenewRequest>) -> Reply<v1::SessionRenewResponse> {
+        let v1::SessionRenewRequest { session_ids, request } = request.into_inner();
+        self.serve("renew_once", async || {
+            let renewals = session_ids.iter().map(|id| self.cluster.renewal(*id)).collect();
+            Ok(v1::SessionRenewResponse { header: self.header(), request, renewals })
+        })
+        .await
     }
 
     async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_proto::v1;
 
+use super::level::LEVEL_ACCESS;
 use crate::{
     call::{Result, Safety},
     session::Client,
@@ -75,6 +76,8 @@ pub struct User {
     pub roles: Vec<String>,
     /// True if the user has a password to log in with.
     pub has_password: bool,
+    /// True if the user's former password still counts; see [`Access::add_password`].
+    pub has_old_password: bool,
 }
 
 /// The access rules.
@@ -154,7 +157,10 @@ impl Access {
     /// Refusal `FORBIDDEN` unless the caller is an admin.
     pub async fn show(&self) -> Result<AccessState> {
         let answer = self.client.call(self.client.read("users and roles"), v1::AccessShowRequest {}).await?.body;
-        let user = |user: v1::AccessUser| User { name: user.name, roles: user.roles, has_password: user.has_password };
+        let user = |user: v1::AccessUser| {
+            let v1::AccessUser { name, roles, has_password, has_old_password } = user;
+            User { name, roles, has_password, has_old_password }
+        };
         Ok(AccessState {
             enforced: answer.enforced,
             users: answer.users.into_iter().map(user).collect(),
@@ -196,6 +202,29 @@ impl Access {
         let password = password.map(str::to_owned);
         let request = v1::AccessPutUserRequest { no_password: password.is_none(), password, ..existing_user(name) };
         self.change("set password", request).await
+    }
+
+    /// Gives a user a new password. The present one and its tokens stay valid until
+    /// [`Access::retire_old_password`].
+    ///
+    /// # Errors
+    /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` if the user has
+    /// two other passwords.
+    pub async fn add_password(&self, name: &str, password: &str) -> Result<()> {
+        self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
+        let password = Some(password.to_owned());
+        let request = v1::AccessPutUserRequest { password, keep_old_password: true, ..existing_user(name) };
+        self.change("add password", request).await
+    }
+
+    /// Ends the password that [`Access::add_password`] has kept, and its tokens.
+    ///
+    /// # Errors
+    /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`.
+    pub async fn retire_old_password(&self, name: &str) -> Result<()> {
+        self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
+        let request = v1::AccessPutUserRequest { retire_old_password: true, ..existing_user(name) };
+        self.change("retire password", request).await
     }
 
     /// Changes a password. The caller needs the current password, but no permission. Tokens issued

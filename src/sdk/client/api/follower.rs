@@ -186,15 +186,12 @@ impl Follower {
                 {
                     StreamEnd::Broken(Trouble { message, ..Trouble::default() })
                 }
-                // A member reports a new watch's stale token as an outage.
-                StreamEnd::Broken(trouble) if trouble.message.contains("the token ") => {
-                    Box::pin(self.dispatcher.may_lack_token(&address, begun)).await;
-                    StreamEnd::Broken(trouble)
+                // A link has no status, so it reports a refused token as an outage.
+                StreamEnd::Broken(Trouble { message, .. }) if message.contains("the token") => {
+                    let reason = "UNIDENTIFIED".to_owned();
+                    self.judge(&address, Error::Refused { reason, message, metadata: Default::default() }, begun).await
                 }
-                StreamEnd::Failed(error) => {
-                    let verdict = self.dispatcher.with_renewed_token(Verdict::Final(error), begun);
-                    self.dispatcher.verified(&address, verdict).await.into()
-                }
+                StreamEnd::Failed(error) => self.judge(&address, error, begun).await,
                 end => end,
             };
             match end {
@@ -216,6 +213,13 @@ impl Follower {
                 }
             }
         }
+    }
+
+    /// Decides whether a member's refusal ends the watch. It doesn't if the client can show another
+    /// token than the one that it had at `begun`.
+    async fn judge(&mut self, address: &Address, refusal: Error, begun: Instant) -> StreamEnd {
+        let verdict = self.dispatcher.with_renewed_token(Verdict::Final(refusal), begun);
+        self.dispatcher.verified(address, verdict).await.into()
     }
 
     /// Streams the watch from one member until the stream ends.

@@ -218,8 +218,12 @@ impl Kv {
             let plan = self.client.write(what, Safety::Idempotent).about(bound.unwrap_or(session.id()), 0);
             return Ok(send(plan, Some(number.id)).await);
         }
-        let plan = self.client.write(what, Safety::Once).about(bound.unwrap_or_default(), 0);
-        if let Some(number) = self.client.number_plain_write(&plan).await? {
+        let new_plan = || self.client.write(what, Safety::Once).about(bound.unwrap_or_default(), 0);
+        let plan = new_plan();
+        let number = self.client.number_plain_write(&plan).await?;
+        // On slow disks, opening a session can take most of the default deadline.
+        let plan = if plan.is_firm { plan } else { new_plan() };
+        if let Some(number) = number {
             let answer = send(number.plan(plan), Some(number.id)).await;
             let Err(Failure { error, repeated: false }) = &answer else { return Ok(answer) };
             match error {

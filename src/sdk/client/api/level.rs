@@ -7,6 +7,8 @@ use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 pub(super) const LEVEL_ETCD: u32 = 2;
 /// The feature level that added ZooKeeper's tree and the `reason` field of a forced release.
 pub(super) const LEVEL_TREE: u32 = 3;
+/// The feature level that added a user's old password.
+pub(super) const LEVEL_ACCESS: u32 = 6;
 
 /// A request that may use fields that older members don't know.
 pub(super) trait NeedsLevel {

@@ -64,7 +64,7 @@ impl Dispatcher {
     ) -> Result<Answer<Q::Answer>, Failure> {
         self.attempt(plan, |Attempt { member, number, timeout }| {
             let request = request(number);
-            async move { member.ask(request, timeout).await }
+            async move { member.ask_for(plan.is_plain_write, request, timeout).await }
         })
         .await
     }
@@ -116,6 +116,10 @@ impl Dispatcher {
             {
                 attempts.record_failure(&address, verdict)?;
                 continue;
+            }
+            // The member may die during this write, and a retry then needs another address.
+            if plan.safety == Safety::Idempotent && !plan.has_password && self.lacks_members() {
+                self.refresh_soon();
             }
             let sent = Moment::now();
             let begun = Instant::now();

@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_proto::v1::{self, Consistency};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::{
@@ -163,6 +163,13 @@ impl Dispatcher {
             refresh.running = false;
             refresh.last = Some(Instant::now());
         });
+    }
+
+    /// Waits for the member list, if the client knows only one address. Cancel safe.
+    pub(crate) async fn learn_members(&self, deadline: Instant) {
+        if self.lacks_members() {
+            let _ = timeout(deadline.saturating_duration_since(Instant::now()), self.find_leader()).await;
+        }
     }
 
     /// Asks one member after another, with overlapping requests, until one knows the leader.

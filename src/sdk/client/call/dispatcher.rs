@@ -166,6 +166,11 @@ impl Dispatcher {
         self.router.lock().has_balancer()
     }
 
+    /// Whether the client has yet to learn where a call could go if its only member died.
+    pub(super) fn lacks_members(&self) -> bool {
+        !self.skips_discovery && self.router.lock().lacks_members()
+    }
+
     /// Whether the member has answered within this time.
     pub(super) fn answered_within(&self, address: &Address, time: Duration) -> bool {
         self.router.lock().answered_within(address, time, SharedInstant::now())

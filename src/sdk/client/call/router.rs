@@ -123,6 +123,11 @@ impl Router {
         self.nodes.iter().any(|node| node.was_own && !node.was_listed)
     }
 
+    /// Whether the router has a single address, and no member list that could name others.
+    pub(crate) fn lacks_members(&self) -> bool {
+        matches!(&self.nodes[..], [only] if !only.was_listed)
+    }
+
     /// Forgets the leader and the Raft term. Called after a move to another cluster, because terms
     /// of different clusters can't be compared.
     pub(crate) fn forget_cluster(&mut self) {

@@ -1,6 +1,6 @@
 //! The sessions that number plain writes, and the numbers that are open in each.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::Shared;
 use parking_lot::Mutex;
@@ -15,6 +15,8 @@ use crate::call::{Plan, Result, Safety, Toward};
 
 /// Further writes wait in the client, as they would for their link.
 const OPEN_MAX: usize = 2048;
+/// A session with less of its lease left numbers no more writes, since it could end before a retry.
+const LEASE_LEFT_MIN: Duration = Duration::from_secs(5);
 
 /// The sessions for one runtime's writes.
 #[derive(Debug)]
@@ -43,7 +45,7 @@ pub(super) type Opening = Shared<oneshot::Receiver<Result<()>>>;
 impl Sessions {
     /// Takes a number of the first session that has one.
     pub(super) fn take(&mut self) -> Option<(Arc<Window>, u64)> {
-        self.windows.retain(|window| !window.lease.remaining().is_zero());
+        self.windows.retain(|window| window.lease.remaining() > LEASE_LEFT_MIN);
         self.windows.iter().find_map(|window| window.numbers.lock().take().map(|number| (window.clone(), number)))
     }
 }

@@ -167,8 +167,20 @@ impl Member {
         request: Q,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Q::Answer, Status>> {
+        self.ask_for(false, request, timeout)
+    }
+
+    /// Like [`Member::ask`]. A session's calls use the link only if they serve plain writes, which
+    /// have a link anyway. Any other session has a gRPC connection for its stream of renewals.
+    pub(crate) fn ask_for<'a, Q: UnaryRequest>(
+        &'a self,
+        is_plain_write: bool,
+        request: Q,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Q::Answer, Status>> {
         let asked = async move {
-            let answer = self.links.ask(&request, Some(timeout)).await;
+            let tries_link = is_plain_write || !Q::manages_session();
+            let answer = if tries_link { self.links.ask(&request, Some(timeout)).await } else { None };
             #[cfg(madsim)]
             dial::took(answer.is_some(), [marks::CALL_ON_LINK, marks::CALL_OVER_GRPC]);
             let bytes = request.encoded_len();

@@ -31,6 +31,11 @@ pub(crate) trait UnaryRequest: prost::Message + Clone + Send + Sync + 'static {
         matches!(Self::METHOD, "range" | "history" | "list" | "describe")
     }
 
+    /// Whether the call opens, renews or closes a session.
+    fn manages_session() -> bool {
+        matches!(Self::METHOD, "open" | "renew_once" | "close")
+    }
+
     fn over_grpc(
         channel: Channel,
         request: Request<Self>,
@@ -93,8 +98,9 @@ unary! {
     KvClient.import_nodes(ImportNodesRequest) -> ImportNodesResponse;
     KvClient.set_node_acl(SetNodeAclRequest) -> SetNodeAclResponse;
     KvClient.history(HistoryRequest) -> HistoryResponse;
-    SessionClient.open(SessionOpenRequest) -> SessionOpenResponse;
-    SessionClient.close(SessionCloseRequest) -> SessionCloseResponse;
+    SessionClient.open(SessionOpenRequest) -> SessionOpenResponse [OpenSession -> OpenSession];
+    SessionClient.renew_once(SessionRenewRequest) -> SessionRenewResponse [RenewOnce -> RenewOnce];
+    SessionClient.close(SessionCloseRequest) -> SessionCloseResponse [CloseSession -> CloseSession];
     SessionClient.describe(SessionDescribeRequest) -> SessionDescribeResponse;
     SessionClient.list(SessionListRequest) -> SessionListResponse;
     LockClient.acquire(LockAcquireRequest) -> LockAcquireResponse [Acquire -> Acquire];

@@ -132,6 +132,7 @@ fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
         ("node_id", "1".to_owned()),
         ("client_listen", DEV_CLIENT_LISTEN.to_owned()),
         ("peer_listen", peer.to_string()),
+        ("trusted_network", "all".to_owned()),
     ] {
         values.set(key, Value::Word(word), Origin::Dev);
     }

@@ -46,6 +46,11 @@ pub const KEYS: &[Key] = &[
     key("client_address", "HOST:PORT", "Address advertised to clients, if it differs from client_listen"),
     key("peer_listen", "IP:PORT", "Address to listen on for the other members"),
     key("peer_address", "HOST:PORT", "Address advertised to the other members, if it differs from peer_listen"),
+    key(
+        "trusted_network",
+        "none|peers|all",
+        "Who is trusted beyond loopback: \"peers\" allows a peer port without TLS, and \"all\" also leaves roles off",
+    ),
     key("client_tls_cert", "FILE", "Certificate of the client port (PEM); if set, the port requires TLS"),
     key("client_tls_key", "FILE", "Private key for client_tls_cert (PEM)"),
     key(

@@ -14,6 +14,7 @@ mod arguments;
 pub mod collector;
 pub mod dev_data;
 mod error;
+mod exposure;
 pub mod flags;
 mod free_ports;
 mod jwt;
@@ -29,6 +30,7 @@ mod source;
 mod tests;
 #[cfg(not(madsim))]
 mod tls;
+mod trusted_network;
 mod zookeeper;
 
 pub use arguments::path_arg;
@@ -37,3 +39,4 @@ pub use log_format::LogFormat;
 pub use origin::Origin;
 pub use settings::Settings;
 pub use source::{Value, Values};
+pub use trusted_network::TrustedNetwork;

@@ -12,6 +12,7 @@ use super::{
     arguments::{self, config_arg, path_arg, switch, with_keys},
     keys::KEYS,
     origin::Origin,
+    read::Reader,
     source::Values,
 };
 
@@ -39,6 +40,9 @@ first entry that can't be read, committed or not. A warning names the missing en
 The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: to the
 microseconds since 1970, or by at least 1000000000 if the clock is behind the backup. Check the clock first. Earlier history counts as
 compacted, holders keep their locks, and waiters ask again. ZooKeeper's sessions end, and all others get their whole TTL.
+
+Like any new cluster, it begins closed if other machines can reach a client port without a certificate: roles are on, even if the
+backup's were off. Set trusted_network = \"all\" to keep them off.
 
 FILE may also be a snapshot from `etcdctl snapshot save`, taken from Ringfence or from etcd. Users restored from etcd need new passwords.
 
@@ -143,15 +147,14 @@ fn json() -> Arg {
 
 /// Returns the given values without the TLS keys. These commands open no connections, and may be
 /// unable to read the TLS files: with systemd's credentials, only the running service can.
-fn without_tls(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Values, ConfigError> {
-    let given = arguments::given(Values::default(), matches, variable)?;
+fn without_tls(given: &Values) -> Values {
     let mut values = Values::default();
     for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
         if let Some((value, origin)) = given.get(key.name) {
             values.set(key.name, value.clone(), origin.clone());
         }
     }
-    Ok(values)
+    values
 }
 
 /// Loads the settings for `ringfenced readdress`, which needs `members` even with `join`.
@@ -162,7 +165,8 @@ pub fn load_readdress(
     matches: &ArgMatches,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Settings, ConfigError> {
-    let settings = Settings::from_values(&without_tls(matches, variable)?)?;
+    let given = arguments::given(Values::default(), matches, variable)?;
+    let settings = Settings::from_values(&without_tls(&given))?;
     if settings.members.is_empty() {
         return Err(ConfigError::new("members is missing; list all members with their new addresses"));
     }
@@ -175,9 +179,17 @@ pub fn load_readdress(
 /// # Errors
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
-    let mut values = without_tls(matches, variable)?;
+    let given = arguments::given(Values::default(), matches, variable)?;
+    let mut values = without_tls(&given);
     arguments::found_alone(&mut values, Origin::Default);
-    let settings = Settings::from_values(&values)?;
+    let mut settings = Settings::from_values(&values)?;
+    // The files' names are enough to tell which ports are exposed.
+    let mut reader = Reader::new(&given);
+    settings.client_tls = reader.tls("client", false);
+    settings.node.peer_tls = reader.tls("peer", true);
+    if let Some(refusal) = settings.exposure().refusal() {
+        return Err(ConfigError::new(refusal));
+    }
     if !settings.node.found_without.is_empty() {
         return Err(ConfigError::new(
             "found_without is set; remove it on all members: a restored cluster doesn't wait for founders, and the setting could let \

@@ -12,6 +12,7 @@ use super::{
     log_format::LogFormat,
     read::{NODE_ID_MAX, Reader},
     source::Values,
+    trusted_network::TrustedNetwork,
 };
 
 /// The default size of the history of old key versions. It covers half an hour at a hundred small
@@ -43,6 +44,8 @@ pub struct Settings {
     pub client_listen: SocketAddr,
     /// The client port's TLS files, if it uses TLS. Ignored in simulation.
     pub client_tls: Option<TlsFiles>,
+    /// The callers that need prove nothing.
+    pub trusted_network: TrustedNetwork,
     /// An external JWT issuer whose tokens are accepted in addition to the cluster's own tokens.
     /// Ignored in simulation.
     pub jwt: Option<JwtSettings>,
@@ -110,6 +113,7 @@ impl Settings {
             first_revision: None,
             client_listen,
             client_tls: None,
+            trusted_network: TrustedNetwork::None,
             jwt: None,
             metrics_listen: None,
             http_names: Vec::new(),
@@ -166,6 +170,9 @@ impl Settings {
         let peer_address = reader.address("peer_address");
         settings.client_tls = reader.tls("client", false);
         settings.node.peer_tls = reader.tls("peer", true);
+        settings.trusted_network = reader
+            .parsed("trusted_network", "\"none\", \"peers\" or \"all\"", TrustedNetwork::parse)
+            .unwrap_or_default();
         settings.jwt = super::jwt::read(reader);
         settings.metrics_listen = reader.listen("metrics_listen");
         settings.http_names = reader.names("http_names").unwrap_or_default();

@@ -93,7 +93,7 @@ impl Settings {
     }
 
     fn security(&self) -> Vec<(&'static str, String)> {
-        let mut lines = Vec::new();
+        let mut lines = vec![("trusted_network", quoted(self.trusted_network.name()))];
         for (keys, files) in [
             (["client_tls_cert", "client_tls_key", "client_tls_ca"], &self.client_tls),
             (["peer_tls_cert", "peer_tls_key", "peer_tls_ca"], &self.node.peer_tls),

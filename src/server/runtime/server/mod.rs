@@ -8,6 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfence_consensus::Leadership;
+use ringfence_core::access::HasUsers;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
 use ringfence_service::{
@@ -17,7 +18,7 @@ use ringfence_service::{
     history::{self, History},
     holding::Holding,
     identity::Identities,
-    levels,
+    levels::{self, Beginning},
     members::Members,
     proposer::Proposer,
     quotas::Bounds,
@@ -215,13 +216,19 @@ fn identities(jwt: Option<Issuer>, settings: &Settings, node: &Node, stopping: &
 /// Starts raft, which founds the cluster unless this member joins one.
 async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forwarded) -> Result<Node, StartError> {
     let joins = settings.join || settings.members.is_empty();
-    let node_settings = NodeSettings { joins, ..settings.node.clone() };
+    let node_settings =
+        NodeSettings { joins, founding_refusal: settings.exposure().refusal(), ..settings.node.clone() };
     let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
     if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
         node.stop().await;
         return Err(error.into());
     }
     Ok(node)
+}
+
+fn beginning(settings: &Settings) -> Beginning {
+    let never_ran = settings.node.found_without.clone();
+    Beginning { never_ran, first_revision: settings.first_revision, exposure: settings.exposure() }
 }
 
 impl Server {
@@ -294,15 +301,19 @@ impl Server {
             bound,
             bounds: bounds.clone(),
             clocks: Default::default(),
+            exposure: settings.exposure(),
             started,
             redis_addresses: redis_port::addresses(&settings),
         };
         slot.set(account.clone());
         if settings.node.level > 0 {
-            let (never_ran, first) = (settings.node.found_without.clone(), settings.first_revision);
-            let raise =
-                levels::run(shared.clone(), replica.clone(), proposer.clone(), never_ran, first, stopping.clone());
-            spawn(raise);
+            spawn(levels::run(
+                shared.clone(),
+                replica.clone(),
+                proposer.clone(),
+                beginning(&settings),
+                stopping.clone(),
+            ));
         }
 
         let ids = (settings.node.cluster, settings.node.id);
@@ -346,6 +357,11 @@ impl Server {
     /// The applied state of this server.
     pub fn replica(&self) -> &Arc<Replica> {
         &self.replica
+    }
+
+    /// Whether the cluster has begun closed, and has no users yet.
+    pub fn awaits_first_admin(&self) -> bool {
+        self.replica.rules().enforced && self.replica.read(&HasUsers) == Ok(false)
     }
 
     /// Waits until this server is [ready](Readiness): it has a leader and has caught up. Cancel

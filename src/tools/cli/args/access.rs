@@ -77,6 +77,7 @@ pub enum AccessCommand {
 Examples:
   ringfence access on                                with a client certificate, or after `ringfence login`
   ringfence access on --admin alice                  also makes alice an admin, with a password, and logs you in as her
+  ringfence access on --admin alice --credentials /var/lib/ringfence/.machine-token    in a cluster that began closed
 
 This command first makes you an admin, so you can't lock yourself out. Check other users' rights with `ringfence can` before you run it.")]
     On {
@@ -163,7 +164,9 @@ Examples:
 Examples:
   ringfence user password alice
   ringfence user password alice --password-file new.txt
-  ringfence user password alice --present-password-file old.txt --password-file new.txt")]
+  ringfence user password alice --present-password-file old.txt --password-file new.txt
+  ringfence user password app --keep-old --password-file new.txt    both count, while you deploy the new one
+  ringfence user password app --retire-old")]
     Password {
         /// Name of the user.
         name: String,
@@ -175,6 +178,12 @@ Examples:
         /// Remove the password.
         #[arg(long, conflicts_with = "password_file")]
         no_password: bool,
+        /// Keep the present password and its tokens valid beside the new one. Needs an admin.
+        #[arg(long, conflicts_with_all = ["no_password", "present_password_file"])]
+        keep_old: bool,
+        /// End the password that --keep-old has kept, and its tokens.
+        #[arg(long, conflicts_with_all = ["no_password", "present_password_file", "password_file", "keep_old"])]
+        retire_old: bool,
     },
 }
 

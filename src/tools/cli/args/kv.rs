@@ -112,6 +112,7 @@ Examples:
 
 Without --if, --then, --else and --file the transaction is read from standard input, as JSON (see docs/cli.md), where an
 operation may be a transaction, too.
+The answer holds 3 MiB, and 10000 keys of each list. A transaction that would list more and also write is refused.
 Exit code 3 if a comparison doesn't hold, even if --else was applied.";
 
 /// The arguments of `kv put`.

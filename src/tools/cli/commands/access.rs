@@ -45,58 +45,82 @@ pub async fn run(context: &Context, command: AccessCommand) -> Done {
     context.finish(|| Object::new().field("enforced", enforced), || words.to_owned())
 }
 
-/// Gives the caller the admin role, and then switches on access control as that admin. The cluster
-/// refuses to switch it on if that would lock the caller out.
+/// Makes `admin`, or else the caller, an admin, and then switches on access control as that admin.
+/// The cluster refuses to switch it on if that would lock the caller out.
 async fn switch_on(context: &Context, admin: Option<String>, password: &PasswordArgs) -> Result<(), Failure> {
     let access = context.client.access();
-    let (principal, is_admin) = match access.who_am_i().await {
-        Ok(me) if me.enforced => return Ok(()),
-        Ok(me) => (me.principal, me.admin),
+    let me = match access.who_am_i().await {
         // The saved token may be from a former cluster at this address. Ignore that the cluster
         // rejects the token, because the login below replaces the token.
-        Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => {
-            (String::new(), false)
-        }
-        Err(error) => return Err(error.into()),
+        Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => None,
+        answer => Some(answer?),
     };
+    let may_administer = me.as_ref().is_none_or(|me| me.admin || me.machine || !me.enforced);
+    let own_name = me.as_ref().map(|me| me.principal.as_str()).filter(|name| !name.is_empty());
+    match (admin.as_deref(), own_name) {
+        (Some(name), _) if !may_administer => confirm_admin(context, name, password).await,
+        (Some(name), own) if own != Some(name) => add_admin(context, name, password).await,
+        _ if me.as_ref().is_some_and(|me| me.enforced) => Ok(()),
+        (_, Some(own)) => {
+            if me.as_ref().is_none_or(|me| !me.admin) {
+                match prepare_admin(context, own).await? {
+                    Some(_) => access.change_roles(own, &[ADMIN.to_owned()], &[]).await?,
+                    None => access.add_user(own, None, &[ADMIN.to_owned()]).await?,
+                }
+            }
+            Ok(access.enforce(true).await?)
+        }
+        (_, None) => Err(Failure::usage("you aren't logged in, so you would lock yourself out")
+            .next("name the admin to log in as: `ringfence access on --admin NAME`")),
+    }
+}
+
+/// Creates the admins' role, and returns this user if it exists.
+async fn prepare_admin(context: &Context, name: &str) -> Result<Option<User>, Failure> {
+    let access = context.client.access();
     let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
-    let named = !principal.is_empty();
-    let name = match admin.filter(|name| !named || *name != principal) {
-        Some(name) => name,
-        None if named && is_admin => return Ok(access.enforce(true).await?),
-        None if named => principal.clone(),
-        None => {
-            return Err(Failure::usage("you aren't logged in, so you would lock yourself out")
-                .next("name the admin to log in as: `ringfence access on --admin NAME`"));
-        }
-    };
     let known = access.show().await?;
     if !known.roles.iter().any(|role| role.name == ADMIN && role.rules.contains(&everything)) {
         access.put_role(Role { name: ADMIN.to_owned(), rules: vec![everything] }).await?;
     }
-    let roles = [ADMIN.to_owned()];
-    let user = known.users.iter().find(|user| user.name == name);
-    if name == principal {
-        match user {
-            Some(_) => access.change_roles(&name, &roles, &[]).await?,
-            None => access.add_user(&name, None, &roles).await?,
-        }
-        return Ok(access.enforce(true).await?);
+    Ok(known.users.into_iter().find(|user| user.name == name))
+}
+
+/// Makes a user with a password an admin, logs in as that user, and enforces the rules.
+async fn add_admin(context: &Context, name: &str, password: &PasswordArgs) -> Result<(), Failure> {
+    let (access, roles) = (context.client.access(), [ADMIN.to_owned()]);
+    let user = prepare_admin(context, name).await?;
+    let has_password = user.as_ref().is_some_and(|user| user.has_password);
+    let secret = read_password(password, name, !has_password)?;
+    match &user {
+        None => access.add_user(name, Some(&secret), &roles).await?,
+        Some(_) if has_password => {}
+        Some(_) => access.set_password(name, Some(&secret)).await?,
     }
-    let has_password = user.is_some_and(|user| user.has_password);
-    let secret = read_password(password, &name, !has_password)?;
-    match user {
-        Some(_) => {
-            if !has_password {
-                access.set_password(&name, Some(&secret)).await?;
-            }
-            access.change_roles(&name, &roles, &[]).await?;
-        }
-        None => access.add_user(&name, Some(&secret), &roles).await?,
+    // The login comes first, so that a wrong password makes nobody an admin.
+    let token = access.login(name, &secret, Duration::ZERO).await?;
+    if user.is_some() {
+        access.change_roles(name, &roles, &[]).await?;
     }
-    let token = access.login(&name, &secret, Duration::ZERO).await?;
     context.client_with(&token)?.access().enforce(true).await?;
     tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))
+}
+
+/// Succeeds only if the rules are as `access on --admin` would leave them. A caller without rights
+/// can change nothing, but a script may repeat that command.
+async fn confirm_admin(context: &Context, name: &str, password: &PasswordArgs) -> Result<(), Failure> {
+    let secret = read_password(password, name, false)?;
+    let is_admin = match context.client.access().login(name, &secret, Duration::from_secs(60)).await {
+        Ok(token) => context.client_with(&token)?.access().who_am_i().await?.admin,
+        Err(error) if error.kind() == "UNIDENTIFIED" => false,
+        Err(error) => return Err(error.into()),
+    };
+    if is_admin {
+        return Ok(());
+    }
+    let message = format!("roles are on already, and {} isn't an admin with this password", escape(name.as_bytes()));
+    Err(Failure::new(exit::REFUSED, "NO_ADMIN", message)
+        .next("log in as an admin, or run this on a member's machine with --credentials DATA_DIR/.machine-token"))
 }
 
 /// Runs a `user` subcommand.
@@ -129,6 +153,14 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
         UserCommand::Password { name, no_password: true, .. } => {
             access.set_password(&name, None).await?;
             (name, "password changed")
+        }
+        UserCommand::Password { name, password, keep_old: true, .. } => {
+            access.add_password(&name, &read_password(&password, &name, true)?).await?;
+            (name, "password added")
+        }
+        UserCommand::Password { name, retire_old: true, .. } => {
+            access.retire_old_password(&name).await?;
+            (name, "old password retired")
         }
         UserCommand::Password { name, password, present_password_file: present, .. } => {
             change_password(context, &name, &password, present).await?;
@@ -174,12 +206,20 @@ async fn change_password(
 
 fn user_object(user: &User) -> Object {
     let roles = user.roles.clone();
-    Object::new().field("user", user.name.as_str()).field("has_password", user.has_password).field("roles", roles)
+    Object::new()
+        .field("user", user.name.as_str())
+        .field("has_password", user.has_password)
+        .field("has_old_password", user.has_old_password)
+        .field("roles", roles)
 }
 
 fn user_row(user: &User) -> Vec<String> {
     let name = if user.name.is_empty() { "(nobody)".to_owned() } else { escape(user.name.as_bytes()) };
-    let password = if user.has_password { "yes" } else { "no" };
+    let password = match user {
+        User { has_old_password: true, .. } => "two",
+        User { has_password: true, .. } => "yes",
+        _ => "no",
+    };
     vec![name, password.to_owned(), escape(user.roles.join(", ").as_bytes())]
 }
 

@@ -217,9 +217,12 @@ async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
 pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
     let mut environment = vec![("RINGFENCE_ENDPOINTS", context.endpoints.0.join(","))];
     environment.extend(context.tls.environment());
-    let credentials = context.credentials.as_ref().and_then(|file| std::path::absolute(file).ok());
-    if let Some(file) = credentials.as_ref().and_then(|file| file.to_str()) {
-        environment.push(("RINGFENCE_CREDENTIALS", file.to_owned()));
+    // The command may change its directory.
+    for (name, file) in
+        [("RINGFENCE_CREDENTIALS", &context.credentials), ("RINGFENCE_PASSWORD_FILE", &context.login.password_file)]
+    {
+        let file = file.as_ref().and_then(|file| std::path::absolute(file).ok());
+        environment.extend(file.as_ref().and_then(|file| file.to_str()).map(|file| (name, file.to_owned())));
     }
     environment
 }

@@ -13,10 +13,18 @@ use ringfence_cluster::{
     Cluster,
     certs::{Authority, Use, Validity},
 };
-use ringfence_harness::{TestCluster, tls};
+use ringfence_harness::{
+    TestCluster,
+    raw::{put, try_acquire},
+    tls,
+    zookeeper::{Zk, create},
+};
+use ringfence_proto::v1;
 use ringfence_tls::Source;
+use ringfence_zookeeper_wire::flags::PERSISTENT;
 
 use self::{operation::Operation, protocols::Caller};
+use super::logins::by;
 
 /// The number of random roles.
 const ROLES: usize = 20;
@@ -28,6 +36,9 @@ const ROLE: &str = "some";
 /// Keys, and names of locks.
 const NAMES: [&str; 5] = ["a", "a/a", "a/b", "b", "b/a"];
 const PREFIXES: [&str; 5] = ["a", "a/", "a/a", "b", "b/"];
+/// The lock and the key of a session without an owner.
+const HELD_LOCK: &str = "a/b";
+const HELD_KEY: &str = "b/a";
 /// All keys at which the key range of a rule or a request begins or ends, sorted.
 const EDGES: [&str; 12] = ["a", "a/", "a/a", "a/b", "a/c", "a0", "b", "b/", "b/a", "b/b", "b0", "c"];
 
@@ -66,6 +77,7 @@ fn model(rules: &[Rule], ask: &Operation) -> bool {
             vec![(Right::Read, one(compared)), (Right::Write, one(put)), (Right::Write, one(deleted))]
         }
         Operation::OpenSession => Vec::new(),
+        Operation::CloseSession(_) => vec![(Right::Lock, one(HELD_LOCK)), (Right::Write, one(HELD_KEY))],
         Operation::Sessions => vec![(Right::Read, all())],
         Operation::Lock(name) | Operation::Campaign(name) => vec![(Right::Lock, one(name))],
         Operation::Holder(name) => {
@@ -199,9 +211,9 @@ async fn a_certificate_or_a_token_gives_the_same_rights_through_every_api() {
     check(&admin, &callers).await;
 }
 
-#[tokio::test]
-async fn an_anonymous_client_has_the_same_rights_through_every_api() {
-    let (cluster, nobody) = TestCluster::with_client(1).await;
+/// Enforces roles, and returns an admin, and an anonymous caller for each API.
+async fn anonymous_callers(cluster: &TestCluster) -> (Client, Vec<Caller>) {
+    let nobody = cluster.client().await;
     add_admin(&nobody, "root").await;
     nobody.access().add_user("", None, &[ROLE.to_owned()]).await.unwrap();
     let token = nobody.access().login("root", "wonderland", Duration::ZERO).await.unwrap();
@@ -209,5 +221,59 @@ async fn an_anonymous_client_has_the_same_rights_through_every_api() {
     admin.access().enforce(true).await.unwrap();
     let mut callers = Caller::all(&cluster.raw(1).channel, None, &admin);
     callers.push(Caller::links(nobody));
+    (admin, callers)
+}
+
+#[tokio::test]
+async fn an_anonymous_client_has_the_same_rights_through_every_api() {
+    let cluster = TestCluster::start(1).await;
+    let (admin, callers) = anonymous_callers(&cluster).await;
     check(&admin, &callers).await;
+}
+
+#[tokio::test]
+async fn every_api_needs_the_right_on_all_keys_to_get_past_an_acl() {
+    const NODE: &str = "zk/node";
+    let (cluster, mut zk) = Zk::with_cluster(Cluster::builder().nodes(1).zookeeper()).await;
+    zk.all([create("/node", "", PERSISTENT)]).await;
+    let (admin, callers) = anonymous_callers(&cluster).await;
+    let below = || Keys::Prefix("zk/".into());
+    let reads =
+        [one(NODE), below()].into_iter().flat_map(|keys| [Operation::Read(keys.clone()), Operation::Watch(keys)]);
+    let asks: Vec<_> = reads.chain([Operation::History(NODE), Operation::Delete(one(NODE))]).collect();
+    for (prefix, expected) in [("zk/", false), ("z", false), ("", true)] {
+        let rule = Rule { keys: Keys::Prefix(prefix.into()), rights: Rights { admin: false, ..Rights::ALL } };
+        admin.access().put_role(Role { name: ROLE.to_owned(), rules: vec![rule] }).await.unwrap();
+        for ask in &asks {
+            for caller in &callers {
+                assert_ne!(caller.ask(ask).await, Some(!expected), "{caller} {ask:?}, with rights on {prefix}*");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_api_needs_the_rights_on_all_that_a_session_without_an_owner_holds_to_close_it() {
+    let cluster = TestCluster::start(1).await;
+    let (admin, callers) = anonymous_callers(&cluster).await;
+    let machine = std::fs::read_to_string(cluster.node(1).data().join(".machine-token")).unwrap();
+    let (machine, mut raw) = (machine.trim(), cluster.raw(1));
+    for (lock, write) in [(false, false), (true, false), (false, true), (true, true)] {
+        let rules =
+            vec![Rule { keys: Keys::Prefix("".into()), rights: Rights { read: true, write, lock, admin: false } }];
+        admin.access().put_role(Role { name: ROLE.to_owned(), rules: rules.clone() }).await.unwrap();
+        for caller in &callers {
+            let open = v1::SessionOpenRequest { ttl_ms: 600_000, ..Default::default() };
+            let session_id = raw.session.open(by(machine, open)).await.unwrap().into_inner().session_id;
+            raw.lock.try_acquire(by(machine, try_acquire(HELD_LOCK, session_id))).await.unwrap();
+            raw.kv.put(by(machine, v1::PutRequest { session_id, ..put(HELD_KEY, "v") })).await.unwrap();
+            let ask = Operation::CloseSession(session_id);
+            let expected = model(&rules, &ask);
+            assert_eq!(caller.ask(&ask).await, Some(expected), "{caller} {rules:?}");
+            assert_eq!(admin.kv().get(HELD_KEY).await.unwrap().is_none(), expected, "{caller} {rules:?}");
+            if !expected {
+                admin.sessions().close(session_id).await.unwrap();
+            }
+        }
+    }
 }

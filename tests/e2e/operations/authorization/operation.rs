@@ -19,6 +19,7 @@ pub enum Operation {
     Txn([&'static str; 3]),
     OpenSession,
     Sessions,
+    CloseSession(u64),
     Lock(&'static str),
     Campaign(&'static str),
     /// Reads a lock's owner.

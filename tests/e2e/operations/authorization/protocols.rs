@@ -134,6 +134,9 @@ impl Caller {
                 raw.kv.txn(self.show(txn)).await.map(drop)
             }
             Operation::OpenSession => self.open(&mut raw).await.map(drop),
+            Operation::CloseSession(id) => {
+                raw.session.close(self.show(v1::SessionCloseRequest { session_id: *id })).await.map(drop)
+            }
             Operation::Sessions => raw.session.list(self.show(v1::SessionListRequest::default())).await.map(drop),
             Operation::Lock(_) | Operation::Campaign(_) => match self.open(&mut raw).await {
                 Ok(id) => {
@@ -164,7 +167,7 @@ impl Caller {
         };
         let Err(status) = done else { return true };
         match refusal(Err::<(), _>(status)) {
-            (Code::PermissionDenied, reason) if reason == "FORBIDDEN" => false,
+            (Code::PermissionDenied, reason) if reason == "FORBIDDEN" || reason == "SESSION_FOREIGN" => false,
             // The request passed authorization and failed for another reason.
             (Code::FailedPrecondition | Code::OutOfRange, _) => true,
             other => panic!("{ask:?}: {other:?}"),
@@ -205,6 +208,7 @@ impl Caller {
                 ("DELETE", format!("/v1/kv/{}?all", prefix.escape_ascii()))
             }
             Operation::OpenSession => ("POST", "/v1/sessions".to_owned()),
+            Operation::CloseSession(id) => ("DELETE", format!("/v1/sessions/{id:016x}")),
             Operation::Sessions => ("GET", "/v1/sessions".to_owned()),
             Operation::Lock(name) => ("POST", format!("/v1/locks/{name}/hold")),
             Operation::Campaign(name) => ("POST", format!("/v1/elections/{name}/hold")),
@@ -271,6 +275,10 @@ impl Caller {
                 kv.txn(self.show(etcd::TxnRequest { compare: vec![exists], success, failure })).await.map(drop)
             }
             Operation::OpenSession => self.grant(channel).await.map(drop),
+            Operation::CloseSession(id) => {
+                let revoke = etcd::LeaseRevokeRequest { id: id.cast_signed() };
+                LeaseClient::new(channel.clone()).lease_revoke(self.show(revoke)).await.map(drop)
+            }
             Operation::Lock(_) | Operation::Campaign(_) => match self.grant(channel).await {
                 Ok(lease) => {
                     let claimed = match ask {
@@ -392,6 +400,7 @@ async fn by_client(client: &Client, ask: &Operation) -> Option<bool> {
         }
         Operation::Holder(name) => client.locks().describe(name, 1).await.map(drop),
         Operation::ForceRelease(name) => client.locks().force_release(name, 1).await.map(drop),
+        Operation::CloseSession(id) => client.sessions().close(*id).await.map(drop),
         Operation::Compact => kv.compact(1).await.map(drop),
         Operation::Users => client.access().show().await.map(drop),
     };
@@ -399,7 +408,8 @@ async fn by_client(client: &Client, ask: &Operation) -> Option<bool> {
         Ok(()) | Err(Error::NotHeld { .. } | Error::Compacted { .. }) => true,
         // A refused watch has only a message, no reason code.
         Err(Error::Refused { reason, message, .. }) => {
-            let is_forbidden = reason == "FORBIDDEN" || message.contains("may not read");
+            let is_forbidden =
+                ["FORBIDDEN", "SESSION_FOREIGN"].contains(&reason.as_str()) || message.contains("may not read");
             assert!(is_forbidden || reason == "KEY_IS_CLAIM", "{ask:?}: {reason}: {message}");
             !is_forbidden
         }

@@ -156,7 +156,7 @@ pub fn entries(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entr
         entries[0].requests.push(Command::RaiseLevel { level: 2 }.into());
         for (at, by, over, command) in new {
             let at = at.index(entries.len());
-            let by = by.map(|rules| Caller { principal: "one".to_owned(), rules });
+            let by = by.map(|rules| Caller::new("one", rules));
             let id = over.map(|(_, sequence)| RequestId { session: SessionId(1), sequence });
             let connection = over.map_or(0, |(connection, _)| connection);
             entries[at].requests.push(Request { id, connection, by, ..command.into() });

@@ -40,7 +40,8 @@ pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
 /// Parses `<principal>/<revision of the rules>`.
 fn caller(text: &str) -> Parsed<Caller> {
     let (principal, rules) = text.rsplit_once('/').ok_or("a caller is <principal>/<revision of the rules>")?;
-    Ok(Caller { principal: principal.to_owned(), rules: rules.parse()? })
+    let (principal, is_machine) = if principal == "machine" { ("", true) } else { (principal, false) };
+    Ok(Caller { is_machine, ..Caller::new(principal, rules.parse()?) })
 }
 
 /// Parses a list of rights, such as `read,write`.
@@ -55,6 +56,8 @@ fn access_change(name: &str, args: &mut Words<'_>) -> Parsed<AccessChange> {
     let rest = std::iter::from_fn(|| args.next_pos());
     Ok(match name {
         "user" => AccessChange::PutUser(User { name: subject, password, roles: rest.map(str::to_owned).collect() }),
+        "add-password" => AccessChange::AddPassword { user: subject, password },
+        "retire-password" => AccessChange::RetirePassword(subject),
         "delete-user" => AccessChange::DeleteUser(subject),
         "role" => {
             let rules = rest.map(|rule| {
@@ -109,7 +112,7 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
         }
         "close" => Command::CloseSession { id: SessionId(number(args)?) },
         "advance" => Command::AdvanceRevision { to: args.next_pos().map_or(Ok(0), str::parse)? },
-        "user" | "delete-user" | "role" | "delete-role" | "enforce" => {
+        "user" | "add-password" | "retire-password" | "delete-user" | "role" | "delete-role" | "enforce" => {
             Command::ChangeAccess(access_change(name, args)?)
         }
         "raise-level" => Command::RaiseLevel { level: u32::try_from(number(args)?)? },

@@ -59,6 +59,8 @@ pub fn line(record: &Record) -> String {
         ),
         Record::Role(role) => output::role(role),
         Record::User(user) => output::user(user),
+        Record::OldPassword(user, password) => format!("old password: {} of {user}", text(password)),
+        Record::Revocation(revoked, revision) => format!("revocation: {revoked:?} at {revision}"),
         Record::Node(key, node) => format!("node: {}, {} creates, {:?}", text(key), node.creates, node.lifetime),
         Record::End(key, end_ms) => format!("end: {} at {end_ms}", text(key)),
         Record::Instance(instance) => format!("instance: {instance}"),

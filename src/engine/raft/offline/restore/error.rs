@@ -15,7 +15,7 @@ pub enum RestoreError {
     Damaged { file: PathBuf, error: io::Error },
     #[error("{file}: {error}; restore it with the version that wrote it, or a newer one", file = .file.display())]
     Format { file: PathBuf, error: io::Error },
-    #[error("{file}: {error}; delete them in etcd, and take another snapshot", file = .file.display())]
+    #[error("{file}: {error}; change or delete them in etcd, and take another snapshot", file = .file.display())]
     Unfit { file: PathBuf, error: io::Error },
     #[error(transparent)]
     Unreadable(#[from] CheckError),

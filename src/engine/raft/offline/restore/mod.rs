@@ -23,7 +23,12 @@ use ringfence_codec::{
     backup_etcd::{self, Restored as Found},
 };
 use ringfence_consensus::Member;
-use ringfence_core::{Command, Entry, State, levels::LEVEL_NEWEST, query::Stats};
+use ringfence_core::{
+    Command, Entry, State,
+    access::{AccessChange, InForce},
+    levels::LEVEL_NEWEST,
+    query::Stats,
+};
 use ringfence_machine::page_cache;
 use ringfence_proto::storage::{BackupHeader, Origin};
 
@@ -67,6 +72,8 @@ pub struct Founding {
     pub revision_jump: Option<u64>,
     /// Whether the entries after a gap in a damaged log are applied too.
     pub skips_missing: bool,
+    /// Whether the new cluster enforces roles, even if the backup's cluster didn't.
+    pub closes: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +84,8 @@ pub struct Restored {
     /// The number of restored keys, including claims.
     pub keys: u64,
     pub sessions: u64,
+    /// Whether the restore has turned roles on.
+    pub was_closed: bool,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
     /// The entries that the restore couldn't read from a damaged or torn data directory.
@@ -91,7 +100,8 @@ pub struct Restored {
 pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Restored, RestoreError> {
     let input = open(file)?;
     let begun = Begun::in_directory(directory)?;
-    let (Found { header, state, without_password }, origin, missing) = match read(file, input, directory, founding) {
+    let (Found { header, mut state, without_password }, origin, missing) = match read(file, input, directory, founding)
+    {
         Ok(read) => read,
         Err(error) => {
             begun.take_back();
@@ -99,11 +109,20 @@ pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Res
         }
     };
     let at = |error| RestoreError::Io { path: directory.to_owned(), error };
+    let was_closed = founding.closes && state.read(&InForce).is_ok_and(|rules| !rules.enforced);
+    if was_closed {
+        let close = Command::ChangeAccess(AccessChange::Enforce(true));
+        let outcome = state.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
+        assert!(
+            outcome.replies.iter().all(Result::is_ok),
+            "rules without an admin can be enforced at the newest level"
+        );
+    }
     write(directory, founding, origin, &state).map_err(at)?;
     begun.finish().map_err(at)?;
     let stats = state.read(&Stats).unwrap_or_default();
     let (revision, keys, sessions) = (stats.revision, stats.keys, stats.sessions);
-    Ok(Restored { backup: header, revision, keys, sessions, without_password, missing })
+    Ok(Restored { backup: header, revision, keys, sessions, was_closed, without_password, missing })
 }
 
 const STANDARD_INPUT: &str = "-";

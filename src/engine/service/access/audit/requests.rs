@@ -156,6 +156,10 @@ fn of_access(change: &AccessChange) -> Event {
             let password = if user.password.is_empty() { "without a password" } else { "with a password" };
             ("user.put", &user.name, Some(format!("{password}; roles: {}", user.roles.join(", "))))
         }
+        AccessChange::AddPassword { user, .. } => {
+            ("user.put", user, Some("with a new password beside the old".to_owned()))
+        }
+        AccessChange::RetirePassword(name) => ("user.put", name, Some("without the old password".to_owned())),
         AccessChange::DeleteUser(name) => ("user.deleted", name, None),
         AccessChange::PutRole(role) => {
             let needs = role.rules.iter().flat_map(|rule| Need::of(rule.rights, &rule.span));

@@ -31,6 +31,8 @@ impl Lasting {
         let has_widened = self.awaits_tree && now.enforced && has_tree(&self.replica);
         if now.rules != self.rules || has_widened {
             if now.enforced {
+                #[cfg(madsim)]
+                ringfence_probes::plant!(RecheckSeesExpiry => self.principal.check(&self.replica)?);
                 self.principal.authorize_despite_expiry(&self.replica, std::slice::from_ref(&self.need))?;
             }
             self.rules = now.rules;

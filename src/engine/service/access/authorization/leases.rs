@@ -9,7 +9,7 @@
 //! The state may change between the check and the moment when the request is applied:
 //!
 //! - Checks that concern the owner stay valid. A lease's owner never changes, and the state machine
-//!   refuses the request if the access rules have changed since the check.
+//!   refuses the request if its caller has lost a right since the check.
 //! - Checks that concern the bound keys may become outdated. Below level 3, two users other than
 //!   the owner can bind keys to a lease concurrently. It may be that neither can write the other's
 //!   key, and then only the owner can renew the lease.
@@ -164,9 +164,12 @@ pub(crate) async fn allow_renewal(member: &Member, principal: &Principal, ids: &
     if principal.has_the_machine() {
         return Ok(());
     }
-    if principal.is_deleted(&member.replica) {
-        return Err(ServiceError::Unidentified("the user of the token was deleted".into()));
-    }
+    // A member that lags knows a new user as little as a deleted one.
+    let exists = || match principal.is_deleted(&member.replica) {
+        true => Err(ServiceError::Unidentified("the user of the token was deleted".into())),
+        false => Ok(()),
+    };
+    member.confirm(exists).await?;
     let (_, state) = member.replica.state();
     // Catch up before refusing: a session that this member doesn't know may have just been opened.
     if ids.iter().any(|id| !matches!(may_renew_one(member, principal, &state, *id), Some(Ok(())))) {

@@ -4,8 +4,8 @@
 //! it catches up with the cluster and checks again, since the permission may have just been
 //! granted.
 //!
-//! - A write carries the revision of the rules that allowed it. The state refuses the write if the
-//!   rules have changed since, and the service then checks the write again.
+//! - A write carries the revision of the rules that allowed it. The state refuses the write if its
+//!   caller has lost a right since, and the service then checks the write again.
 //! - A read is checked both before and after it runs, so it never returns data from a revision
 //!   whose rules forbid the read.
 //! - A [`Lasting`] permission is checked again after each change of the rules.
@@ -25,6 +25,7 @@ mod tests;
 use ringfence_core::{
     Caller, Command, Op, Refusal, Reply, Request, SessionId, Span, Txn,
     access::{AccessChange, InForceAnswer},
+    levels::LEVEL_ACCESS,
     query::{FirstAnswer, Session, SessionView},
 };
 
@@ -55,7 +56,7 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
     let InForceAnswer { rules, enforced } = member.replica.rules();
     // If the cluster has no rules, omit the caller, so that older members can decode the request.
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
-    request.by = has_rules.then(|| caller(principal, &request.command, rules)).flatten();
+    request.by = has_rules.then(|| caller(member, principal, &request.command, rules)).flatten();
     if enforced {
         let check = || match expired::may_give_up(member, principal, request) {
             true => Ok(()),
@@ -108,11 +109,14 @@ fn spare_claims(member: &Member, principal: &Principal, txn: &mut Txn) {
 
 /// Returns the caller to record in the log, with the revision of the rules that allowed the
 /// command.
-pub(crate) fn caller(principal: &Principal, command: &Command, rules: u64) -> Option<Caller> {
-    // When an operator with the machine token turns enforcement on or off, record no caller. The
-    // state machine then skips its check that the caller keeps admin rights.
+pub(crate) fn caller(member: &Member, principal: &Principal, command: &Command, rules: u64) -> Option<Caller> {
+    if principal.has_the_machine() && member.replica.level() >= LEVEL_ACCESS {
+        return Some(Caller { is_machine: true, ..Caller::new("", rules) });
+    }
+    // Below that level, the machine token turns enforcement on or off without a caller. The state
+    // machine then skips its check that the caller keeps admin rights.
     let enforces = matches!(command, Command::ChangeAccess(AccessChange::Enforce(_)));
-    (!enforces || !principal.has_the_machine()).then(|| Caller { principal: principal.name().to_owned(), rules })
+    (!enforces || !principal.has_the_machine()).then(|| Caller::new(principal.name(), rules))
 }
 
 /// Reads a session with its keys, if the caller may read all of those keys. The outer error comes

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use parking_lot::RwLock;
 use ringfence_core::{
-    access::{Grants, GrantsOf, UserNamed},
+    access::{Grants, GrantsOf, HasUsers, PasswordsOf},
     tree::NodeCount,
 };
 use ringfence_replica::Replica;
@@ -15,6 +15,11 @@ use crate::{
     proposer::wall_ms,
     telemetry::trace::{Trace, TraceSpan},
 };
+
+/// Follows a refusal in a cluster that has begun closed.
+const NO_USERS: &str = ". The cluster is closed, and has no users yet. With a member's machine token, its operator can add \
+                        an admin (`ringfence access on --admin NAME`), or open it (`ringfence access off`, and \
+                        trusted_network = \"all\")";
 
 /// The caller of a request. Clones share one cache of the caller's grants.
 #[derive(Clone, Default)]
@@ -74,7 +79,7 @@ impl Principal {
     }
 
     /// Creates a principal for a password login. The principal is valid until the time `until`, but
-    /// only as long as `proof` accepts the user's password record.
+    /// only as long as `proof` accepts one of the user's password records.
     pub fn proven(name: impl Into<String>, until: u64, proof: Proof) -> Self {
         Identity { name: name.into(), until: Some(until), proof: Some(proof), ..Identity::default() }.into()
     }
@@ -157,7 +162,7 @@ impl Principal {
     }
 
     /// Like [`Principal::authorize`], for a request that began while its token was valid.
-    pub(super) fn authorize_despite_expiry(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
+    pub(crate) fn authorize_despite_expiry(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
         if self.has_the_machine() {
             return Ok(());
         }
@@ -167,7 +172,8 @@ impl Principal {
             |need: &Need| need.is_met(&cached_grants.grants) || (*need == Need::Login && !self.name().is_empty());
         let forbidden = |what| Err(ServiceError::Forbidden { principal: self.name().to_owned(), what });
         if let Some(need) = needs.iter().find(|need| !is_met(need)) {
-            return forbidden(need.to_string());
+            let advice = if replica.read(&HasUsers) == Ok(false) { NO_USERS } else { "" };
+            return forbidden(format!("{need}{advice}"));
         }
         match needs.iter().find(|need| need.past_acls().is_some_and(|wider| !is_met(&wider))) {
             Some(need) if has_tree(replica) => {
@@ -205,9 +211,9 @@ impl Principal {
         let grants = replica.read(&GrantsOf(self.name())).unwrap_or_default();
         let (mut disproved, mut deleted) = (false, false);
         if let Some(proof) = &self.identity.proof {
-            let user = replica.read(&UserNamed(self.name().to_owned()));
-            deleted = user.is_err();
-            disproved = !user.is_ok_and(|user| proof(&user.password));
+            let records = replica.read(&PasswordsOf(self.name()));
+            deleted = records.is_err();
+            disproved = !records.is_ok_and(|records| records.iter().any(|record| proof(record)));
         }
         let cached_grants = Arc::new(CachedGrants { grants, disproved, deleted });
         // Keep the newer entry: a lookup that began earlier may finish later.

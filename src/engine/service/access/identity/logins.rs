@@ -95,6 +95,11 @@ impl Logins {
         Ok(opened)
     }
 
+    /// Whether [`Logins::open`] would accept this password without hashing it.
+    pub fn remembers(&self, user: &User, password: &str) -> bool {
+        self.cached(self.mac(user, password).as_ref()).is_some()
+    }
+
     /// Runs other work that is as expensive as a password check, under the same limit.
     pub async fn in_turn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ReadError> {
         in_turn(self.turns.clone().acquire_owned().await, work).await
@@ -158,7 +163,7 @@ mod tests {
         let logins = Logins::default();
         let user =
             User { name: "alice".to_owned(), password: record("secret").unwrap(), roles: vec!["app".to_owned()] };
-        let is_cached = |user: &User, password| logins.cached(logins.mac(user, password).as_ref()).is_some();
+        let is_cached = |user: &User, password| logins.remembers(user, password);
         assert!(logins.open(&user, "Secret".to_owned()).await.unwrap().is_none());
         assert!(!is_cached(&user, "Secret") && !is_cached(&user, "secret"), "a wrong password isn't cached");
         assert!(logins.open(&user, "secret".to_owned()).await.unwrap().is_some());

@@ -15,7 +15,7 @@ use super::tokens::encoded;
 
 /// The token's file name in the data directory.
 const FILE: &str = ".machine-token";
-const BEGINNING: &str = "rfm.";
+pub(super) const BEGINNING: &str = "rfm.";
 
 /// Writes a new token, which is valid until the server restarts.
 pub(super) fn write(directory: &Path) -> io::Result<String> {

@@ -84,6 +84,11 @@ impl Identities {
     fn by_token(&self, token: &str) -> Result<Principal, Rejection> {
         match self.machine.get() {
             Some(machine) if machine::is(machine, token) => Ok(Principal::of_the_machine()),
+            _ if token.starts_with(machine::BEGINNING) => {
+                Err("a machine token counts only at its own member, until that restarts: name that member alone in \
+                     --endpoints"
+                    .into())
+            }
             _ if tokens::is_own(token) => {
                 Ok(tokens::principal(token).unwrap_or_else(|| Principal::rejected("the token is damaged")))
             }

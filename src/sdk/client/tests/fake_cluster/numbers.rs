@@ -28,6 +28,20 @@ async fn a_write_whose_answer_is_lost_is_repeated_and_has_one_effect() {
 }
 
 #[tokio::test]
+async fn a_first_write_outlives_the_only_member_that_the_client_was_given() {
+    let (fake, mut nodes) = cluster();
+    nodes[0].faults("members", repeat_n(Fault::Slow(Duration::from_millis(200)), 100));
+    nodes[0].faults("put", repeat_n(Fault::Hang, 100));
+    let kv = builder(&nodes[..1]).build().unwrap().kv();
+    let put = tokio::spawn(async move { kv.put("a", "1").await });
+    until(&fake, |_| nodes[0].calls("put") > 0).await;
+    nodes[0].kill();
+    fake.lead(2);
+    put.await.unwrap().unwrap();
+    assert_eq!(fake.get(b"a").unwrap().version, 1);
+}
+
+#[tokio::test]
 async fn only_a_write_opens_the_session_and_a_flush_or_a_drop_closes_it() {
     let (fake, _nodes, client) = connected().await;
     client.kv().get("a").await.unwrap();

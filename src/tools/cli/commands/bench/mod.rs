@@ -55,6 +55,8 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
         Workload::Watch => watching::run(&plan, args.writers as usize, client, &dataset, show).await?,
     };
     context.output.progress_line("");
+    // The process may end before a dropped client has closed its sessions.
+    futures::future::join_all(clients.iter().map(ringfence_client::Client::close_write_sessions)).await;
     let cleared = if args.keep { Ok(()) } else { keys::clear(context, &dataset).await };
     context.output.either(|| object(args.workload, &report), || lines(args.workload, &report))?;
     cleared?;

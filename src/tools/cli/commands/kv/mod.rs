@@ -12,7 +12,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use ringfence_client::{
-    DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, TxnResult,
+    DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
 };
 
 pub use self::common::bytes_of;
@@ -189,15 +189,54 @@ async fn txn(context: &Context, args: TxnArgs) -> Done {
     };
     let fence = Fence::new(context, None, args.fence).await?;
     let result = match fence.is_empty() {
-        true => context.client.kv().txn(txn).await?,
+        true => context.client.kv().txn(txn.clone()).await?,
         // The fence needs a transaction of its own, because a failed comparison runs `else`.
-        false => match fence.apply(context, Op::txn(txn)).await? {
+        false => match fence.apply(context, Op::txn(txn.clone())).await? {
             OpResult::Txn(result) => result,
             _ => return Err(odd_answer()),
         },
     };
     context.output.either(|| shapes::txn(&result), || txn_lines(&result))?;
+    let cut = cut_results(&txn, &result, "");
+    if !cut.is_empty() {
+        let message = format!("the transaction has run, but its answer has no room for {}", cut.join(", "));
+        let step = format!(
+            "`ringfence kv list PREFIX --revision {}` lists the keys after it, and one revision less those before its \
+             writes",
+            result.revision
+        );
+        return Err(Failure::new(exit::REFUSED, "INCOMPLETE", message).next(step));
+    }
     Ok(if result.succeeded { exit::DONE } else { exit::NO })
+}
+
+/// Describes each result that lacks keys which its operation has asked for. `outer` numbers the
+/// enclosing transactions.
+fn cut_results(txn: &Txn, result: &TxnResult, outer: &str) -> Vec<String> {
+    let mut cut = Vec::new();
+    for (number, pair) in (1..).zip(txn.branch(result.succeeded).iter().zip(&result.results)) {
+        let (shown, all) = match pair {
+            (Op::Range(asked), OpResult::Range(range)) if range.more => {
+                let shown = u32::try_from(range.kvs.len()).unwrap_or(u32::MAX);
+                if shown > 0 && *asked == asked.clone().limit(shown) {
+                    continue;
+                }
+                (range.kvs.len(), range.count)
+            }
+            (Op::Delete(asked), OpResult::Delete(delete)) if *asked == asked.clone().prev() => {
+                (delete.prev.len(), delete.deleted)
+            }
+            (Op::Txn(inner), OpResult::Txn(result)) => {
+                cut.extend(cut_results(inner, result, &format!("{outer}{number}.")));
+                continue;
+            }
+            _ => continue,
+        };
+        if let missing @ 1.. = all.saturating_sub(shown as u64) {
+            cut.push(format!("{missing} of the {all} keys of operation {outer}{number}"));
+        }
+    }
+    cut
 }
 
 fn txn_lines(result: &TxnResult) -> String {
