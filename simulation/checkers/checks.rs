@@ -129,7 +129,9 @@ const CHECKS: &[(usize, Seeds, &[&str])] = &[
         300,
         Seeds::Of(Profile::Default),
         &[
+            "bystanders",
             "certainty",
+            "last_words",
             "stalls",
             "terms: allowed writes",
             "terms: forbidden writes",

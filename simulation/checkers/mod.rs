@@ -9,6 +9,7 @@
 
 mod agreement;
 mod alarms;
+mod bystanders;
 mod certainty;
 mod checks;
 mod commit_waits;
@@ -23,6 +24,7 @@ mod findings;
 mod hiccups;
 mod holds;
 mod lag;
+mod last_words;
 mod leader_clock;
 mod leases;
 mod levels;
@@ -114,6 +116,8 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ),
     ("transactions", "a transaction follows its comparisons, is atomic, and reports its effects", transactions::check),
     ("terms", "a write is done in its connection's order, and where the rules allow it", terms::check),
+    ("bystanders", "a caller who has lost no right notices no change of users or roles", bystanders::check),
+    ("last_words", "a watch that can't go on says so", last_words::check),
     ("numbered_names", "names that the cluster numbers only grow", numbered_names::check),
     ("tokens", "fencing tokens only grow, and no two claims share one", tokens::check),
     ("one_owner", "owners never conflict, in the log or in clients' beliefs", one_owner::check),

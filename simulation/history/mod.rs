@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub mod access;
 mod clients;
 mod conditions;
 pub mod coordination;
@@ -89,6 +90,7 @@ pub struct History {
     /// was alive.
     pub timely_renewals: Vec<(Time, u64, bool)>,
     pub tries: Vec<tries::Try>,
+    pub visits: Vec<access::Visit>,
     /// The leases that holders trusted, in order of time.
     pub trusts: Vec<Trust>,
     /// The timestamps that leaders proposed, in order of time.

@@ -89,7 +89,7 @@ fn kinds(weights: &Weights) -> Vec<(Kind, u64)> {
 fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     use super::{
         commands::{
-            backups, claims, connections, edges, ends, forwarded, own_writes, raw_watches, rules, settings,
+            backups, claims, connections, edges, ends, forwarded, logins, own_writes, raw_watches, rules, settings,
             transactions, users,
         },
         coordination, moments, plain, redis, zookeeper,
@@ -163,6 +163,9 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
     // which that happens anyway.
     all.push((Kind::new(plain::improviser), weights.breakers.min(1)));
     all.push((Kind::new(forwarded::burster), if plan.fates { 2 } else { 0 }));
+    let with_logins = [Kind::new(logins::administrator), Kind::new(logins::bystander), Kind::new(logins::visitor)];
+    all.extend(with_logins.map(|kind| (kind, commands.ruled.min(1))));
+    all.push((Kind::new(logins::visitor), commands.ruled.min(2)));
     all
 }
 

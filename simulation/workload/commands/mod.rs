@@ -20,6 +20,7 @@ pub(super) mod connections;
 pub(super) mod edges;
 pub(super) mod ends;
 pub(super) mod forwarded;
+pub(super) mod logins;
 pub(super) mod own_writes;
 pub(super) mod raw_watches;
 pub(super) mod rules;

@@ -16,6 +16,10 @@ use crate::{
 pub(super) const WRITER: &str = "writer";
 /// A user who may always write below `x/`.
 pub(super) const INTRUDER: &str = "intruder";
+/// A user with a password, who may always use the keys below `r/`.
+pub(super) const BYSTANDER: &str = "bystander";
+/// The simulation hashes no passwords, so this is also the user's record.
+pub(super) const PASSWORD: &[u8] = b"password";
 /// The anonymous user's role, which allows everything.
 const EVERYBODY: &str = "everybody";
 pub(super) const KEYS: usize = 3;
@@ -33,11 +37,17 @@ fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
     role(name, vec![Rule { span: Span::Prefix(prefix.into()), rights }])
 }
 
+pub(super) fn may_use_below(name: &str, prefix: &'static str, may: bool) -> AccessChange {
+    let rights = Rights { read: may, write: may, ..Rights::default() };
+    role(name, vec![Rule { span: Span::Prefix(prefix.into()), rights }])
+}
+
 /// Returns the changes that set up the rules. Each change is paired with whether the writer may
 /// write afterwards, or with `None` if the change doesn't affect the writer's permission. A
 /// restarted worker repeats these changes.
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
+    let bystander = User { name: BYSTANDER.to_owned(), password: PASSWORD.into(), roles: vec![BYSTANDER.to_owned()] };
     vec![
         (writes_below(WRITER, "r/", true), Some(true)),
         (role(EVERYBODY, vec![Rule { span: Span::From(Vec::new().into()), rights: all }]), None),
@@ -45,6 +55,8 @@ fn first() -> Vec<(AccessChange, Option<bool>)> {
         (user(WRITER, WRITER), None),
         (writes_below(INTRUDER, "x/", true), None),
         (user(INTRUDER, INTRUDER), None),
+        (may_use_below(BYSTANDER, "r/", true), None),
+        (AccessChange::PutUser(bystander), None),
         (AccessChange::Enforce(true), None),
     ]
 }
