@@ -21,6 +21,8 @@ x-settings: &settings
   RINGFENCE_DATA_DIR: /var/lib/ringfence/data
   RINGFENCE_CLIENT_LISTEN: 0.0.0.0:7601
   RINGFENCE_PEER_LISTEN: 0.0.0.0:7611
+  # Only this machine and the members' own network reach the ports, so roles stay off.
+  RINGFENCE_TRUSTED_NETWORK: all
   # The image's health check asks there.
   RINGFENCE_METRICS_LISTEN: 0.0.0.0:7621
   RINGFENCE_LOG_FORMAT: json

@@ -199,6 +199,7 @@ spec:
             - {name: RINGFENCE_PEER_LISTEN, value: "0.0.0.0:7611"}
             - {name: RINGFENCE_METRICS_LISTEN, value: "0.0.0.0:7621"}
             - {name: RINGFENCE_LOG_FORMAT, value: "json"}
+            - {name: RINGFENCE_TRUSTED_NETWORK, value: "peers"}
             # For `ringfence`, when an operator runs it with `kubectl exec`.
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: RINGFENCE_ENDPOINTS, value: "$(POD).ringfence-members:7601"}
@@ -217,7 +218,9 @@ spec:
                 - |
                   [ ! -e /tmp/waited ] || exit 0
                   touch /tmp/started
-                  if timeout 5 bash -c ': <>/dev/tcp/ringfence/7601'; then sleep 35; fi
+                  # Only a refused connection shows that no member is ready. A failed lookup doesn't.
+                  answer=$(timeout 5 bash -c ': <>/dev/tcp/ringfence/7601' 2>&1)
+                  if [[ $answer != *connect:* ]]; then sleep 35; fi
                   touch /tmp/waited
             periodSeconds: 1
             timeoutSeconds: 95

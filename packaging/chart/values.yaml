@@ -51,8 +51,8 @@ tls:
   jobSecret: ""
 
 roles:
-  # The name of a Secret with the key `password`. A job then adds the admin and enforces roles, and
-  # backups log in as that admin.
+  # The name of a Secret with the key `password`. The chart then adds the admin and enforces roles,
+  # and backups log in as that admin. Without it, a new cluster refuses all clients.
   adminSecret: ""
   admin: admin
 
@@ -94,7 +94,7 @@ jobResources: {}
 
 # Members on one node are lost together. Turn this off only to try things.
 oneMemberPerNode: true
-# Lets only members reach the peer port.
+# Lets only members reach the peer port. Without it, a new cluster needs tls.peerSecret.
 networkPolicy: true
 clusterDomain: cluster.local
 nodeSelector: {}

@@ -155,6 +155,7 @@ STEPS = [
     *sampled(real("disks", "long", "tests/compat/disks/run"),
              "tests/compat/disks/run ext4 full-pool appends"),
     real("terminals", "long", "tests/compat/terminals/run"),
+    real("strangers", "long", "tests/compat/strangers/run"),
     *sampled(real("owners", "compat", "tests/compat/owners/run"), "tests/compat/owners/run sample"),
     *sampled(real("damage", "long", "tests/compat/disks/run damage"),
              "tests/compat/disks/run damage sample"),

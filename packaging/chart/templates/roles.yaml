@@ -1,5 +1,8 @@
 {{- define "ringfence.rolesScript" }}
-ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence/admin/password
+turn_on() { ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence/admin/password; }
+# In a cluster that has begun closed, the first pod adds the admin.
+for _ in 1 2 3 4 5 6 7 8 9 10; do turn_on 2>/dev/null && exit || sleep 3; done
+turn_on
 {{- end }}
 {{- /* During a restore no member serves yet, and the backup brings its own roles. */}}
 {{- if and .Values.roles.adminSecret (not .Values.restore) }}

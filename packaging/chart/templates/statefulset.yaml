@@ -1,6 +1,7 @@
 {{- include "ringfence.checkValues" . }}
 {{- include "ringfence.checkName" . }}
 {{- include "ringfence.checkUpgrade" . }}
+{{- include "ringfence.checkFounding" . }}
 {{- $name := include "ringfence.name" . }}
 {{- $ports := include "ringfence.ports" . | fromJson }}
 {{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
@@ -73,6 +74,9 @@ spec:
               {{- if .Values.readdress }}
               [ ! -e "$RINGFENCE_DATA_DIR/log" ] || ringfenced readdress
               {{- end }}
+              {{- if .Values.roles.adminSecret }}
+              {{- include "ringfence.addFirstAdmin" . | nindent 14 }}
+              {{- end }}
               exec ringfenced
           lifecycle:
             # In 5 s all nodes learn that no new connections go here. Pods that started together
@@ -131,7 +135,9 @@ spec:
                 - |
                   [ ! -e /tmp/waited ] || exit 0
                   touch /tmp/started
-                  if timeout 5 bash -c ': <>/dev/tcp/{{ $name }}/7601'; then sleep {{ $pause }}; fi
+                  # Only a refused connection shows that no member is ready. A failed lookup doesn't.
+                  answer=$(timeout 5 bash -c ': <>/dev/tcp/{{ $name }}/7601' 2>&1)
+                  if [[ $answer != *connect:* ]]; then sleep {{ $pause }}; fi
                   touch /tmp/waited
             periodSeconds: 1
             timeoutSeconds: {{ add 60 $pause }}
@@ -150,6 +156,9 @@ spec:
             {{- if $secret }}
             - {name: {{ $port }}, mountPath: /etc/ringfence/{{ $port }}, readOnly: true}
             {{- end }}
+            {{- end }}
+            {{- if .Values.roles.adminSecret }}
+            - {name: admin, mountPath: /etc/ringfence/admin, readOnly: true}
             {{- end }}
             {{- range $index, $secret := $extraSecrets }}
             - {name: extra-{{ $index }}, mountPath: /etc/ringfence/secrets/{{ $secret }}, readOnly: true}
@@ -193,6 +202,10 @@ spec:
         {{- if $secret }}
         - {name: {{ $port }}, secret: {secretName: {{ quote $secret }}}}
         {{- end }}
+        {{- end }}
+        {{- with .Values.roles.adminSecret }}
+        # Only a new cluster needs it, so a member starts without it.
+        - {name: admin, secret: {secretName: {{ quote . }}, optional: true}}
         {{- end }}
         {{- range $index, $secret := $extraSecrets }}
         - {name: extra-{{ $index }}, secret: {secretName: {{ quote $secret }}}}

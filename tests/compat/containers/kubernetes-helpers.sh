@@ -125,7 +125,15 @@ add_user() {
         user add app --role app --password-file - <<<"$password"
 }
 
+has_users() { [[ $(ringfence_in "$name-0" --json user list) ]]; }
+is_closed() { prints '"enforced":true' ringfence_in "$name-0" --json access status; }
+
+# A new cluster must refuse a stranger, whether or not the trial has asked for roles.
 start_witness() {
+    if is_closed && ! has_users; then
+        roles_are_on
+        add_user
+    fi
     kubectl create configmap witness --from-file "$SUITE/witness.sh"
     kubectl create -f - <<END
 apiVersion: v1

@@ -109,6 +109,16 @@ class Values(Case):
             # With more, Kubernetes 1.37 deletes all young pods at once.
             self.assertIn("minReadySeconds: 0\n", rendered)
 
+    def test_only_a_refused_connection_skips_the_rolls_wait(self) -> None:
+        (probe,) = re.findall(r"(?s)touch /tmp/started\n(.*?)touch /tmp/waited", run(*template()))
+        for answer, waits in (
+            ("", True),
+            ("bash: line 1: ringfence: Temporary failure in name resolution", True),
+            ("bash: connect: Connection refused", False),
+        ):
+            stand_ins = f'timeout() {{ printf %s "{answer}"; }}; sleep() {{ echo waits; }}\n'
+            self.assertEqual("waits" in run("bash", "-c", stand_ins + probe), waits, answer)
+
     def test_a_second_apply_changes_no_job(self) -> None:
         def jobs(image: str) -> set[str]:
             values = f"--set=image={image},shrink=true,roles.adminSecret=admin"
