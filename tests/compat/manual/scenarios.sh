@@ -197,6 +197,31 @@ if-you-are-locked-out() {
     ringfence user list
 }
 
+a-new-cluster-is-closed() {
+    host=rf1.example.net
+    cp "$MACHINES/$host/var/lib/ringfence/.machine-token" machine.token
+    {
+        quote a-new-cluster-is-closed "access on" NAME=bob 'THAT_MEMBER=$host:7601' DATA_DIR/.machine-token=machine.token
+    } <alice.password
+    ringfence can bob admin
+    quote a-new-cluster-is-closed "access off"
+    prints "not enforced" ringfence access status
+    ringfence access on
+}
+
+changing-a-password() {
+    ringfence user add other --password-file alice.password
+    openssl rand -base64 -out new.password 24
+    quote changing-a-password --keep-old web=other
+    ringfence login other --password-file alice.password --out old.token
+    ringfence login other --password-file new.password --out new.token
+    quote changing-a-password --retire-old web=other
+    prints other ringfence whoami --credentials new.token
+    if ringfence whoami --credentials old.token; then
+        return 1
+    fi
+}
+
 turning-tls-on-later() {
     for host in "${hosts[@]}"; do
         ssh "root@$host" "sed -i '/^[a-z]*_tls_/d' /etc/ringfence/node.toml"
