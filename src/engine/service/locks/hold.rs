@@ -314,7 +314,7 @@ mod tests {
         for (was_owner, wait) in [(None, None), (Some(true), Some(Duration::from_millis(1)))] {
             let asked = Instant::now();
             service.hold(HoldCall { token: Some(token), was_owner, wait, ..first_call() }).await.unwrap();
-            assert_eq!(asked.elapsed(), crate::proposer::PROMPT_GAP);
+            assert_eq!(asked.elapsed(), wait.unwrap_or_default());
         }
     }
 

@@ -51,8 +51,6 @@ use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-#[cfg(test)]
-pub(crate) use self::renewals::PROMPT_GAP;
 pub(crate) use self::{
     acknowledged::Acknowledged,
     pauses::Pauses,

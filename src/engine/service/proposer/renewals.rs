@@ -6,7 +6,8 @@
 //! of the smallest TTL. Ten thousand clients then cause at most two log entries a second.
 //!
 //! A caller that waits for its one answer may have further leases to renew, so its renewal is
-//! *prompt*: it ends the window, as soon as [`PROMPT_GAP`] has passed since the previous batch.
+//! *prompt*: it ends the window, and waits only for a batch that is in flight. So callers that
+//! renew in a tight loop cause no more entries than one caller that writes in a tight loop.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -28,9 +29,9 @@ const WINDOW_MS_MIN: u64 = 20;
 /// The maximum batching window. At this length renewals cause so few entries that a longer window
 /// gains nothing.
 pub(crate) const WINDOW_MS_MAX: u64 = 500;
-/// The time from a batch to the next one that a prompt renewal sends. So prompt renewals add at
-/// most fifty entries a second on each member.
-pub(crate) const PROMPT_GAP: Duration = Duration::from_millis(WINDOW_MS_MIN);
+/// A prompt renewal waits for an unanswered batch until that batch is this old. Distant members
+/// would otherwise double its latency.
+pub(super) const PROMPT_GAP: Duration = Duration::from_millis(WINDOW_MS_MIN);
 /// With this many sessions, renewals are gathered for the whole window. With fewer sessions the
 /// wait is proportionally shorter, because they cause few entries anyway.
 const SESSIONS_MANY: u64 = 1000;
@@ -55,7 +56,7 @@ pub(crate) enum Urgency {
     /// Until the window ends.
     #[default]
     Window,
-    /// Until [`PROMPT_GAP`] after the previous batch.
+    /// Until the previous batch is answered, or [`PROMPT_GAP`] old.
     Prompt,
     /// Not at all.
     Now,
@@ -127,13 +128,14 @@ impl Renewals {
     }
 
     /// Waits until a queued renewal ends the window. `left` is when the previous batch was sent.
-    async fn urgent(&self, left: Option<Instant>) {
+    async fn urgent(&self, left: Option<Instant>, slots: &Semaphore) {
         loop {
             let urgency = self.waiting.lock().urgency;
             match (urgency, left.filter(|left| left.elapsed() < PROMPT_GAP)) {
                 (Urgency::Now, _) | (Urgency::Prompt, None) => return,
                 (Urgency::Prompt, Some(left)) => tokio::select! {
                     biased;
+                    () = all_answered(slots) => return,
                     () = sleep_until(left + PROMPT_GAP) => return,
                     () = self.hurried.notified() => {}
                 },
@@ -141,6 +143,11 @@ impl Renewals {
             }
         }
     }
+}
+
+/// Waits until no batch is in flight. Each batch holds one of the slots.
+async fn all_answered(slots: &Semaphore) {
+    drop(slots.acquire_many(UNDER_WAY_MAX as u32).await);
 }
 
 /// The running call's patience, as far as the shortest of these leases allows.
@@ -167,13 +174,12 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             if left.is_some_and(|left| left.elapsed() < least) {
                 sleep(least).await;
             }
-            // Wait until no batch is in flight, by acquiring all slots.
-            drop(slots.acquire_many(UNDER_WAY_MAX as u32).await);
+            all_answered(&slots).await;
         };
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
-            () = renewals.urgent(left) => {}
+            () = renewals.urgent(left, &slots) => {}
             // If the batch in flight is slow, wait for it no longer than the batching window.
             _ = timeout(most, others) => {}
         }

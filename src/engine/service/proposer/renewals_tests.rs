@@ -10,7 +10,7 @@ use ringfence_core::{Command, Entry, Outcome, SessionId, State};
 use ringfence_replica::Observer;
 use tokio::time::{Instant, sleep};
 
-use super::{PROMPT_GAP, Urgency};
+use super::{Urgency, renewals::PROMPT_GAP};
 use crate::fake::*;
 
 /// Returns a leader with this many sessions, which accepts `permits` proposals.
@@ -83,7 +83,7 @@ async fn a_caller_that_renews_its_leases_in_turn_loses_none_beside_many_sessions
         let renewed = cluster.proposer.renew_with(vec![SessionId(id)], 0, Urgency::Prompt).await;
         assert_eq!(renewed, Ok(Ok(vec![Some(10_000)])), "session {id}");
     }
-    assert_eq!(began.elapsed(), PROMPT_GAP * 29);
+    assert_eq!(began.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,22 +99,25 @@ async fn a_prompt_renewal_ends_the_window_that_another_has_opened() {
         };
         let (background, prompt) = tokio::join!(cluster.proposer.renew(vec![SessionId(2)], 0), prompt);
         assert!(background.is_ok() && prompt.is_ok());
-        assert_eq!(began.elapsed(), arrives.max(PROMPT_GAP));
+        assert_eq!(began.elapsed(), arrives);
         assert_eq!(renewed(&cluster), [vec![1], vec![2, 3]]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn prompt_renewals_make_fifty_entries_a_second() {
-    let cluster = with_sessions(2000, PLENTY);
+async fn prompt_renewals_share_the_entry_after_an_unanswered_one() {
+    let cluster = with_sessions(2000, 0);
     let mut asked = Vec::new();
-    for id in 1..=2000 {
+    for id in 1..=10 {
         let proposer = cluster.proposer.clone();
         asked.push(tokio::spawn(async move { proposer.renew_with(vec![SessionId(id)], 0, Urgency::Prompt).await }));
         sleep(Duration::from_millis(1)).await;
     }
+    cluster.fake.proposal_permits.add_permits(PLENTY);
+    let answered = Instant::now();
     assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
-    assert_eq!(renewed(&cluster).len(), 1 + 100, "the first entry, and those of two seconds");
+    assert_eq!(answered.elapsed(), Duration::ZERO);
+    assert_eq!(renewed(&cluster), [vec![1], (2..=10).collect()]);
 }
 
 #[tokio::test(start_paused = true)]

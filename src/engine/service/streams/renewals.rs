@@ -83,10 +83,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::{
-        fake::*,
-        proposer::{PROMPT_GAP, WINDOW_MS_MAX},
-    };
+    use crate::{fake::*, proposer::WINDOW_MS_MAX};
 
     const WINDOW: Duration = Duration::from_millis(WINDOW_MS_MAX);
 
@@ -107,14 +104,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_the_first_message_and_those_that_follow_an_answer_are_prompt() {
         let (_cluster, stream) = busy_stream().await;
-        assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
-        assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
+        assert_eq!(time_of(&stream, 1).await, Duration::ZERO);
+        assert_eq!(time_of(&stream, 1).await, Duration::ZERO);
         sleep(WINDOW / 2).await;
         assert_eq!(time_of(&stream, 1).await, Duration::ZERO, "the caller has worked in between");
         sleep(WINDOW * 2).await;
         stream.service.renew(vec![SessionId(2)]).await.unwrap();
         assert_eq!(time_of(&stream, 1).await, WINDOW);
-        assert_eq!(time_of(&stream, 1).await, PROMPT_GAP);
+        assert_eq!(time_of(&stream, 1).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
@@ -124,7 +121,7 @@ mod tests {
         assert_eq!(time_of(&stream, 1).await, WINDOW);
 
         let (_cluster, stream) = busy_stream().await;
-        assert_eq!(time_of(&stream, 2).await, PROMPT_GAP);
+        assert_eq!(time_of(&stream, 2).await, Duration::ZERO);
         assert_eq!(time_of(&stream, 1).await, WINDOW);
     }
 }
