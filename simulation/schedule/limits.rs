@@ -43,6 +43,7 @@ const RANGES: &[(&str, u64, u64)] = &[
     (THREAD_MS, 2, 40),
     ("watch-budget-bytes", 1_000, 8_000),
     ("watch-buffer-bytes", 100, 800),
+    ("watch-busy-wakes", 2, 6),
     ("watch-glance-visits", 1, 8),
     ("watch-idle-turns", 1, 3),
     ("watch-message-bytes", 64, 1_000),

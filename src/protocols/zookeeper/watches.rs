@@ -67,6 +67,8 @@ pub struct Table {
     watchers: BTreeMap<u64, Watcher>,
     sessions: BTreeMap<SessionId, Arc<Client>>,
     paths: ByPath<Connections>,
+    /// The number of all clients' watches.
+    pub count: usize,
     bytes: usize,
     events: u64,
     /// The traffic of the connections that have closed.
@@ -113,6 +115,7 @@ impl Table {
         entry.or_default().insert(connection);
         watcher.bytes += WATCH_BYTES + path.len();
         self.bytes += WATCH_BYTES + path.len();
+        self.count += 1;
         ZOOKEEPER_WATCHES.add_one();
         Ok(())
     }
@@ -139,6 +142,7 @@ impl Table {
             watcher.bytes -= WATCH_BYTES + path.len();
         }
         self.bytes -= WATCH_BYTES + path.len();
+        self.count -= 1;
         ZOOKEEPER_WATCHES.take_one();
     }
 
@@ -235,8 +239,7 @@ impl Table {
     /// kinds of watch), and the watches.
     pub fn counts(&self) -> (usize, usize, usize) {
         let clients = self.watchers.values().filter(|watcher| watcher.bytes > 0).count();
-        let watches = self.watchers.values().flat_map(|watcher| &watcher.watches).map(PathMap::len).sum();
-        (clients, self.paths.iter().map(PathMap::len).sum(), watches)
+        (clients, self.paths.iter().map(PathMap::len).sum(), self.count)
     }
 }
 

@@ -132,6 +132,8 @@ impl<W: Wording, T> Turns<W, T> {
         own: T,
     ) -> Result<&Open<T>, ServiceError> {
         let watching = self.service.watch(filter, begin, &self.mailbox, number).await?;
+        // etcd's recipes start a watch for each wait, and a pause would delay the lock's hand-off.
+        self.pause = Pause::default();
         let open = Open { watching, backlog: Backlog::default(), delivery, own };
         Ok(self.watches.entry(number).insert_entry(open).into_mut())
     }
@@ -211,13 +213,14 @@ impl<W: Wording, T> Turns<W, T> {
     /// Returns the next events from a watch's backlog.
     fn events(&mut self, number: u64) -> Option<(u64, Update<W::Event, T>)> {
         let open = self.watches.get_mut(&number)?;
+        let changes = open.backlog.changes();
         match open.backlog.next::<W>(&open.watching, open.delivery) {
             Ok(events) => {
                 if open.backlog.next_revision().is_some() {
                     self.unfinished = Some(number);
                     self.mailbox.ready(number);
                 }
-                self.pause.begin(|| self.service.member().hub.watches());
+                self.pause.begin(changes, || self.service.member().hub.watches());
                 Some((number, Update::Events(events)))
             }
             Err(TooLarge(revision)) => {

@@ -43,9 +43,9 @@ impl WatchStream {
                 () = sleep_until(idle_at.unwrap_or_else(Instant::now)), if idle_at.is_some() => return Step::Idle,
             };
             let step = self.watching.step(&self.outbox).await;
-            match step {
+            match &step {
                 Step::Idle | Step::Again => continue,
-                Step::Events(_) => self.pause.begin(|| self.service.member().hub.watches()),
+                Step::Events(changes) => self.pause.begin(changes.len(), || self.service.member().hub.watches()),
                 Step::Snapshot { .. } | Step::Over(_) => {}
             }
             return step;

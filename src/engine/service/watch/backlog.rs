@@ -77,6 +77,11 @@ impl Backlog {
         self.changes = changes.into();
     }
 
+    /// The number of changes that weren't completely sent.
+    pub fn changes(&self) -> usize {
+        self.changes.len()
+    }
+
     /// The first revision that wasn't completely sent.
     pub fn next_revision(&self) -> Option<Revision> {
         let next = self.changes.front()?.revision;

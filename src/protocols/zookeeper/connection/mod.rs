@@ -7,10 +7,11 @@
 //! 3. Collect the replies to the group of writes that is in flight.
 //! 4. Answer the requests at the head of the queue.
 //! 5. Propose the next group of writes.
-//! 6. Send all output in one write to the socket.
+//! 6. Send all output in one write to the socket, unless it has only events and [pauses](pause).
 
 mod answers;
 mod groups;
+mod pause;
 mod queue;
 mod watching;
 
@@ -36,7 +37,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::queue::Queue;
+use self::{pause::EventPause, queue::Queue};
 use crate::{
     client::{Client, Closed},
     frontend::Frontend,
@@ -139,6 +140,7 @@ struct Connection<'a> {
     /// This connection's share of `Frontend::buffered`.
     buffered: usize,
     traffic: Traffic,
+    pause: EventPause,
 }
 
 impl<'a> Connection<'a> {
@@ -177,6 +179,7 @@ impl<'a> Connection<'a> {
             closes_session: false,
             buffered: 0,
             traffic: Traffic::default(),
+            pause: EventPause::default(),
         }
     }
 
@@ -197,6 +200,8 @@ impl<'a> Connection<'a> {
             self.input_ended = true;
         }
         let input_was_full = self.is_input_full();
+        let has_requests = !self.queue.slots().is_empty() || !self.pings.is_empty() || self.input_ended;
+        let sent = self.traffic.sent;
         match self.lease.poll(context, now) {
             // A renewal can fail because the client has just closed its own session. Stay open,
             // since the client still needs the reply to its `closeSession`.
@@ -213,7 +218,13 @@ impl<'a> Connection<'a> {
             }
         }
         let output_was_full = self.is_output_full();
-        let is_sent = self.socket.poll_send(context)?.is_ready();
+        let waits = if has_requests || output_was_full {
+            self.pause.asked();
+            false
+        } else {
+            self.pause.holds((self.traffic.sent - sent) as usize, || self.frontend.watches.0.lock().count, context)
+        };
+        let is_sent = !waits && self.socket.poll_send(context)?.is_ready();
         self.count_buffers()?;
         if self.input_ended && is_sent && self.queue.slots().is_empty() {
             return Err(Closed::ByClient);
