@@ -37,6 +37,7 @@ const RANGES: &[(&str, u64, u64)] = &[
     ("redis-pipeline-jobs", 1, 4),
     ("renewal-ids", 1, 3),
     ("replicate-bytes", 500, 8_000),
+    ("ride-waiters", 1, 2),
     ("scan-bytes", 100, 4_000),
     ("spill-bytes", 100, 2_000),
     ("spill-versions", 1, 8),

@@ -85,6 +85,8 @@ pub struct Group {
     /// An earlier attempt may have been applied, so the caller must not be told that nothing was
     /// done.
     pub maybe_done: bool,
+    /// The group may [wait for another write's entry](super::queueing::riding).
+    pub may_ride: bool,
     pub arrived: Instant,
     /// When the proposer stops waiting for a leader.
     pub deadline: Instant,
@@ -113,6 +115,7 @@ impl Group {
             requests,
             origin,
             maybe_done: false,
+            may_ride: false,
             arrived,
             deadline: arrived + patience,
             interest: Interest::current(),

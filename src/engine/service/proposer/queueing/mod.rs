@@ -13,3 +13,6 @@ pub mod lock_writes;
 pub(super) mod pending_keys;
 pub(crate) mod queue;
 pub(crate) mod quota;
+pub(super) mod riding;
+#[cfg(test)]
+mod riding_tests;

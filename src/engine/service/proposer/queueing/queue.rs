@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ringfence_replica::tunable;
 use tokio::{sync::Notify, time::Instant};
 
-use super::{cost::KEYS_MAX, fairness::Turns};
+use super::{cost::KEYS_MAX, fairness::Turns, riding::Ride};
 use crate::proposer::group::{Group, Size};
 
 /// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
@@ -21,12 +21,14 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 pub struct Queue {
     budget: Size,
     waiting: Mutex<Turns>,
+    /// Locked only while `waiting` is.
+    ride: Mutex<Ride>,
     changed: Notify,
 }
 
 impl Queue {
     pub fn new(budget: Size) -> Self {
-        Self { budget, waiting: Mutex::default(), changed: Notify::new() }
+        Self { budget, waiting: Mutex::default(), ride: Mutex::default(), changed: Notify::new() }
     }
 
     /// Appends a group to its origin's sub-queue. If the queue is full, returns the groups that the
@@ -44,7 +46,10 @@ impl Queue {
             };
             refused.push(last);
         }
-        let is_urgent = waiting.is_empty() || group.is_forwarded();
+        let mut ride = self.ride.lock();
+        let has_riders = ride.until.is_some();
+        ride.arrived(group.arrived, group.may_ride, waiting.is_empty());
+        let is_urgent = waiting.is_empty() || group.is_forwarded() || (has_riders && !group.may_ride);
         waiting.push_back(group);
         if is_urgent || waiting.size.fills(entry_max()) {
             self.changed.notify_one();
@@ -57,6 +62,7 @@ impl Queue {
     pub fn put_back(&self, groups: Vec<Group>) {
         let mut waiting = self.waiting.lock();
         groups.into_iter().rev().for_each(|group| waiting.push_front(group));
+        self.ride.lock().until = None;
         self.changed.notify_one();
     }
 
@@ -74,6 +80,12 @@ impl Queue {
     pub fn take_where(&self, matches: impl Fn(&Group) -> bool) -> Vec<Group> {
         let mut waiting = self.waiting.lock();
         if waiting.iter().any(&matches) { waiting.take_where(matches) } else { Vec::new() }
+    }
+
+    /// The end of the wait for another write, if only [riders](super::riding) are queued.
+    pub fn rides_until(&self) -> Option<Instant> {
+        let waiting = self.waiting.lock();
+        self.ride.lock().until.filter(|_| !waiting.size.fills(entry_max()))
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
