@@ -11,8 +11,6 @@ use tokio::time::Instant;
 
 /// The gap, as a multiple of the latency that load adds.
 const GAP_PER_EXCESS: u32 = 3;
-/// After a batch of this many requests, the gap holds even if all batches are answered.
-const CROWD: usize = 4;
 /// The longest gap that load causes. Longer gaps would save little CPU time.
 const GAP_MAX: Duration = Duration::from_millis(10);
 /// Timers can't measure shorter gaps.
@@ -32,8 +30,6 @@ pub(crate) struct Pace {
     /// By how much the last two answers exceeded it. One slow answer alone is no sign of load.
     excess: [Duration; 2],
     last_sent: Option<Instant>,
-    /// Whether the last answer was for a crowd.
-    is_crowded: bool,
 }
 
 impl Pace {
@@ -46,14 +42,14 @@ impl Pace {
         let quiet = self.quiet.map_or(latency, |quiet| quiet.min(latency));
         let excess = latency - quiet;
         self.excess = [self.excess[1], excess];
-        self.is_crowded = requests >= CROWD;
         let rise = if requests == 1 { excess.min(quiet) / LONE_REQUESTS } else { Duration::ZERO };
         self.quiet = Some(quiet + rise);
     }
 
     /// Returns the time that the next batch waits for, or `None` if it may leave now.
     pub fn next_at(&self, unanswered: usize, now: Instant) -> Option<Instant> {
-        if unanswered == 0 && !self.is_crowded {
+        // A gap after the last answer would leave the CPUs idle.
+        if unanswered == 0 {
             return None;
         }
         let load = (self.excess[0].min(self.excess[1]) * GAP_PER_EXCESS).min(GAP_MAX);
@@ -87,6 +83,15 @@ mod tests {
         assert_eq!(gap(8, [30, 30, 90]), Duration::ZERO);
         assert!((2 * MS..GAP_MAX).contains(&gap(8, [1, 3, 3])));
         assert_eq!(gap(8, [1, 500, 500]), GAP_MAX + GAP_PER_BATCH);
+    }
+
+    #[test]
+    fn a_batch_leaves_at_once_if_all_earlier_ones_are_answered() {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        [1, 3, 3].into_iter().for_each(|latency| pace.answered(64, MS * latency));
+        pace.sent(now);
+        assert!(pace.next_at(1, now).is_some());
+        assert_eq!(pace.next_at(0, now), None);
     }
 
     #[test]
