@@ -26,7 +26,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_machine::folder::Folder;
+use ringfence_machine::{file_id::look_up, folder::Folder};
 
 use super::{
     Flaw, LogEngine, Mark, ReadLog, Write,
@@ -133,10 +133,10 @@ impl DiskEngine {
     /// Looks the database's file up, remembers its size and whether it is in place, and returns the
     /// size. Each sync pays for this one call, so it serves both.
     fn measure(&self, log: &Log) -> u64 {
-        let found = fs::metadata(self.paths.log().db());
+        let found = look_up(&self.paths.log().db());
         let is_in_place = found.as_ref().map_or_else(|error| !is_gone(error), |file| log.open_files.includes(file));
         self.is_in_place.store(is_in_place, Ordering::Relaxed);
-        let bytes = found.map_or(0, |file| file.len());
+        let bytes = found.map_or(0, |file| file.bytes);
         self.bytes.store(bytes, Ordering::Relaxed);
         bytes
     }
@@ -297,7 +297,7 @@ impl LogEngine for DiskEngine {
 
     fn expect_own_files(&self) -> Result<(), Displaced> {
         let log = self.log.lock();
-        let is_replaced = fs::metadata(self.paths.log().db()).is_ok_and(|found| !log.open_files.includes(&found));
+        let is_replaced = look_up(&self.paths.log().db()).is_ok_and(|found| !log.open_files.includes(&found));
         self.expect_own(&log, is_replaced)
     }
 

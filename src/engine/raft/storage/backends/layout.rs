@@ -6,9 +6,10 @@
 
 use std::{
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+
+use ringfence_machine::file_id::{self, Found};
 
 use super::{Flaw, sync_marker::Marked, tail};
 use crate::{
@@ -134,13 +135,13 @@ impl OpenFiles {
     /// Records the device and inode that each of the log's paths currently refers to.
     pub fn of(paths: &Paths) -> io::Result<Self> {
         let files = [paths.log().db(), paths.log().conf(), paths.marker()];
-        let identify = |file: PathBuf| fs::metadata(&file).map(|found| (file, (found.dev(), found.ino())));
+        let identify = |file: PathBuf| file_id::look_up(&file).map(|found| (file, found.id));
         files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
     }
 
     /// Whether a look-up has found one of these files.
-    pub fn includes(&self, found: &fs::Metadata) -> bool {
-        self.0.iter().any(|(_, opened)| *opened == (found.dev(), found.ino()))
+    pub fn includes(&self, found: &Found) -> bool {
+        self.0.iter().any(|(_, opened)| *opened == found.id)
     }
 
     /// Checks that the paths still refer to the same files. If a path can't be examined, for
@@ -151,10 +152,10 @@ impl OpenFiles {
     /// A `Flaw` for the first file that was deleted, replaced or emptied.
     pub fn verify(&self) -> Result<(), Flaw> {
         for (file, opened) in &self.0 {
-            let what = match fs::metadata(file) {
+            let what = match file_id::look_up(file) {
                 Err(error) if is_gone(&error) => "it was deleted or moved",
-                Ok(found) if (found.dev(), found.ino()) != *opened => "it was replaced",
-                Ok(found) if found.len() == 0 => "it was emptied",
+                Ok(found) if found.id != *opened => "it was replaced",
+                Ok(found) if found.bytes == 0 => "it was emptied",
                 _ => continue,
             };
             return Err(Flaw::new(file, what));

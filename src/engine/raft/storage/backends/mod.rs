@@ -28,8 +28,10 @@ pub(crate) mod recovery;
 pub(crate) mod replacement;
 pub mod rules;
 mod sled;
+mod spare_threads;
 mod sync_marker;
 mod tail;
+mod zeros;
 
 /// Damage to one file. A `Flaw` is returned wrapped in an [`io::Error`] of kind
 /// [`io::ErrorKind::InvalidData`].

@@ -13,7 +13,7 @@
 //!    sled writes during recovery.
 //! 3. *Split values into chunks of at most 1/128 of a segment*, so that a full leaf of 17 chunks
 //!    stays well under a quarter of a segment. sled puts larger leaves into blob files, which it
-//!    never syncs.
+//!    never syncs. A large record has chunks of four times that size, each among seven empty ones.
 //! 4. *Call `flush`, then call `fdatasync` on our own handle to the file `db`.* Acknowledge a write
 //!    only after both calls.
 //! 5. *Write to at most two segments between two such syncs.* A third segment's header would
@@ -46,7 +46,9 @@ use super::{
     chunks::{self, ID, Joined, LENGTH_BYTES, NUMBER, key, parse_key},
     layout::exists,
     rules::{Rule, kept},
+    spare_threads,
     sync_marker::Marked,
+    zeros::Zeros,
 };
 use crate::{
     failure::is_full,
@@ -66,6 +68,11 @@ pub const CHUNK_BYTES_MIN: usize = (512 << 10) / CHUNKS_PER_SEGMENT;
 /// Larger chunks cost less CPU time. But a copy keeps its chunks, also when an older release makes
 /// it, so they must suit a copy's segments.
 const CHUNK_BYTES_MAX: usize = COPY_SEGMENT_BYTES / CHUNKS_PER_SEGMENT;
+/// When keys are inserted in order, sled leaves this many in each leaf.
+const KEYS_PER_LEAF: u32 = 8;
+/// A long chunk has the bytes of this many chunks. Empty ones fill the rest of its leaf, so a full
+/// leaf is no larger than one of ordinary chunks (rule 3).
+const LONG_CHUNK_FACTOR: usize = 4;
 /// The minimum number of chunks that one step of a purge removes. A purge proceeds in small steps,
 /// called slices, so that the next batch has to wait for at most one slice.
 const SLICE_CHUNKS_MIN: usize = 16;
@@ -107,6 +114,7 @@ pub struct Database {
     appended: usize,
     /// The position in sled's own log at the last sync.
     synced_to: i64,
+    zeros: Zeros,
     /// Whether the file began with a segment header at the last check.
     had_header: bool,
     /// Whether a change has met a damaged page. The digest may be wrong from then on.
@@ -132,7 +140,7 @@ impl Database {
         let (log, marks) = (db.open_tree("log")?, db.open_tree("marks")?);
         let number = |key| marks.get(key).map(|value| Some(u64::from_be_bytes(value?.as_ref().try_into().ok()?)));
         let mut database = Self {
-            file: File::open(path.join("db"))?,
+            file: File::options().read(true).write(true).open(path.join("db"))?,
             budget: Budget::new(db.context.segment_size),
             id: number(ID)?,
             number: number(NUMBER)?.unwrap_or(0),
@@ -140,6 +148,7 @@ impl Database {
             digest: 0,
             appended: 0,
             synced_to: 0,
+            zeros: Zeros::default(),
             had_header: false,
             has_met_damage: false,
             db,
@@ -298,13 +307,34 @@ impl Database {
     fn append(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
         let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record exceeds 4 GiB"))?;
         let chunk_bytes = if kept(Rule::Chunks) { self.chunk_bytes() } else { usize::MAX };
+        if record.len() >= chunk_bytes.saturating_mul(LONG_CHUNK_FACTOR) {
+            return self.append_spaced(index, length, record);
+        }
         let (head, rest) = record.split_at(record.len().min(chunk_bytes - LENGTH_BYTES));
         let first = [&length.to_be_bytes(), head].concat();
         self.budget.stored(index, first.len());
-        for (chunk, number) in std::iter::once(&first[..]).chain(rest.chunks(chunk_bytes)).zip(0..) {
-            self.change(Tree::Log, &key(index, number), Some(chunk))?;
-            self.appended += 1;
-        }
+        let mut chunks = std::iter::once(&first[..]).chain(rest.chunks(chunk_bytes)).zip(0..);
+        chunks.try_for_each(|(chunk, number)| self.append_chunk(index, number, chunk))
+    }
+
+    /// Appends a large record so that sled writes most of its bytes only once.
+    ///
+    /// sled rewrites a leaf when it splits it, and after ten changes. So all of the record's keys
+    /// are inserted first, with empty values, and the leaves split while they are small. Then one
+    /// key in each leaf gets a long chunk. A record that a crash cuts short lacks bytes either way.
+    fn append_spaced(&mut self, index: u64, length: u32, record: &[u8]) -> io::Result<()> {
+        let long_chunks = record.chunks(self.chunk_bytes() * LONG_CHUNK_FACTOR);
+        self.budget.stored(index, self.chunk_bytes());
+        self.append_chunk(index, 0, &length.to_be_bytes())?;
+        // The last leaf has up to 16 keys, and the next record will split it.
+        let keys = (long_chunks.len() as u32 + 2) * KEYS_PER_LEAF;
+        (1..keys).try_for_each(|number| self.append_chunk(index, number, &[]))?;
+        long_chunks.zip(1..).try_for_each(|(chunk, leaf)| self.append_chunk(index, leaf * KEYS_PER_LEAF - 1, chunk))
+    }
+
+    fn append_chunk(&mut self, index: u64, number: u32, chunk: &[u8]) -> io::Result<()> {
+        self.change(Tree::Log, &key(index, number), Some(chunk))?;
+        self.appended += 1;
         Ok(())
     }
 
@@ -366,16 +396,18 @@ impl Database {
     /// Flushes sled, and then syncs its file (rule 4).
     fn sync(&mut self) -> io::Result<()> {
         self.db.flush()?;
+        let written = self.position() - self.synced_to;
+        self.zeros.write_ahead(&self.file, self.synced_bytes(), written as u64, self.segment_bytes() as u64);
         if kept(Rule::RealSync) {
             // Never report a failed sync as a full disk. A member may resume after a full disk, but
             // must not resume after a failed sync, because the kernel may have dropped the
             // unwritten pages.
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
-        let written = self.position() - self.synced_to;
         #[cfg(any(debug_assertions, madsim))]
         assert!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
         self.synced_to += written;
+        spare_threads::park(|| self.db.flush_async());
         Ok(())
     }
 

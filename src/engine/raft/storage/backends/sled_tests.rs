@@ -71,26 +71,40 @@ fn a_purge_removes_slices_larger_than_the_last_batch() {
     let slice = SLICE_CHUNKS_MIN as u64;
     let small: Vec<_> = (0..100).map(|index| Write::Append { index, record: record(index, 10) }).collect();
     database.write(&small).unwrap();
-    // This record takes ten chunks.
-    append(&mut database, 100, 9 * CHUNK_BYTES_MAX);
-    assert_eq!(database.remove_some(0..101).unwrap(), slice + 10);
-    assert_eq!(database.remove_some(slice + 10..101).unwrap(), 2 * slice + 10);
-    assert_eq!(database.bounds().unwrap(), Some((2 * slice + 10, 100)));
-    database.write(&[Write::Remove { indexes: 0..90 }]).unwrap();
-    assert_eq!(database.remove_some(90..101).unwrap(), 100, "a slice may end inside a record");
+    // This record takes four chunks.
+    append(&mut database, 100, 3 * CHUNK_BYTES_MAX);
+    assert_eq!(database.remove_some(0..101).unwrap(), slice + 4);
+    assert_eq!(database.remove_some(slice + 4..101).unwrap(), 2 * slice + 4);
+    assert_eq!(database.bounds().unwrap(), Some((2 * slice + 4, 100)));
+    database.write(&[Write::Remove { indexes: 0..86 }]).unwrap();
+    assert_eq!(database.remove_some(86..101).unwrap(), 100, "a slice may end inside a record");
     assert_eq!(database.remove_some(100..101).unwrap(), 101);
     assert_eq!(database.bounds().unwrap(), None);
 }
 
 #[test]
 fn an_incomplete_last_record_is_dropped_at_the_start() {
+    // The larger record is spaced, so a crash leaves an empty value in the place of its last chunk.
+    for (bytes, chunk, left) in [(40_000, 2, None), (100_000, 15, Some(&[][..]))] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut database = open(directory.path());
+        append(&mut database, 1, 100);
+        append(&mut database, 2, bytes);
+        database.log.fetch_and_update(super::key(2, chunk), |_| left).unwrap().unwrap();
+        drop(database);
+        assert_eq!(open(directory.path()).read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100))]);
+    }
+}
+
+#[test]
+fn sled_writes_a_large_record_less_than_twice_until_it_is_purged() {
+    const BYTES: usize = 300_000;
     let directory = tempfile::tempdir().unwrap();
     let mut database = open(directory.path());
-    append(&mut database, 1, 100);
-    append(&mut database, 2, 100_000);
-    database.log.pop_max().unwrap();
-    drop(database);
-    assert_eq!(open(directory.path()).read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100))]);
+    (0..20).for_each(|index| append(&mut database, index, BYTES));
+    database.write(&[Write::Remove { indexes: 0..20 }]).unwrap();
+    database.end_batch().unwrap();
+    assert!(database.synced_bytes() < 2 * 20 * BYTES as u64, "{}", database.synced_bytes());
 }
 
 #[test]
@@ -199,4 +213,23 @@ fn a_file_that_cant_be_looked_up_is_neither_missing_nor_damaged() {
         let Err(error) = Database::open(&directory.path().join("log")) else { panic!("{name} opens") };
         assert_eq!(Errno::from_io_error(&error), Some(Errno::LOOP), "{name}: {error}");
     }
+}
+
+#[test]
+fn small_batches_rarely_lengthen_the_file_and_a_restart_finds_them_all() {
+    let directory = tempfile::tempdir().unwrap();
+    let length = || directory.path().join("log/db").metadata().unwrap().len();
+    let mut lengths = Vec::new();
+    for indexes in [0..300, 300..600] {
+        let mut database = open(directory.path());
+        for index in indexes {
+            append(&mut database, index, 300);
+            database.end_batch().unwrap();
+            lengths.push(length());
+        }
+    }
+    lengths.dedup();
+    assert!(lengths.len() < 20, "{lengths:?}");
+    let expected: Vec<_> = (0..600).map(|index| (index, record(index, 300))).collect();
+    assert_eq!(open(directory.path()).read(0..600, usize::MAX).unwrap(), expected);
 }
