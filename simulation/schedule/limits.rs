@@ -39,6 +39,8 @@ const RANGES: &[(&str, u64, u64)] = &[
     ("replicate-bytes", 500, 8_000),
     ("ride-waiters", 1, 2),
     ("scan-bytes", 100, 4_000),
+    ("spare-hold-ms", 10, 60),
+    ("spare-round", 1, 3),
     ("spill-bytes", 100, 2_000),
     ("spill-versions", 1, 8),
     (THREAD_MS, 2, 40),

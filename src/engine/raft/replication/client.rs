@@ -24,7 +24,7 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
-use super::{heartbeats::Heartbeats, notices::Notices, search::Search};
+use super::{heartbeats::Heartbeats, notices::Notices, search::Search, spare::Spare};
 use crate::network::{
     append, ask, convert,
     forward::Forwarder,
@@ -76,6 +76,7 @@ pub struct Network {
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
     pub notices: Notices,
+    pub spare: Spare,
     /// Set while the leader's silence, without this member's own pauses, is below the timeout.
     pub trusts_leader: Arc<AtomicBool>,
 }
@@ -356,9 +357,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
             }
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
             let link: &'s Self = self;
-            let Network { pool, reply_timeout, notices, .. } = &link.network;
+            let Network { pool, reply_timeout, notices, spare, .. } = &link.network;
             let in_flight = pool.traffic().begin(link.target);
-            let messages = notices.among(input, (link.sender(), link.target), Arc::downgrade(&in_flight));
+            let messages = notices.among(spare.pace(input), (link.sender(), link.target), Arc::downgrade(&in_flight));
             let opened = append::open(transport, messages, *reply_timeout, in_flight).await;
             Ok(link.record_attempt(opened)?.map(|reply| link.read(reply)).boxed())
         })

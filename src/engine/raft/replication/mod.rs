@@ -4,3 +4,4 @@ pub mod client;
 mod heartbeats;
 pub mod notices;
 pub mod search;
+pub mod spare;

@@ -343,6 +343,7 @@ pub async fn network() -> Network {
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
         notices: Default::default(),
+        spare: Default::default(),
         trusts_leader: Default::default(),
         participation,
         reply_timeout: PATIENCE,

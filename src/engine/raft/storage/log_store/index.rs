@@ -18,6 +18,8 @@ pub struct Index {
     pub committed: Option<LogId>,
     /// Whether the commit index has changed since it was last written to disk.
     pub committed_is_new: bool,
+    /// The commit that a leader has sent with its newest entries.
+    pub leader_commit: Option<LogId>,
     pub cache: Cache,
     pub sizes: Sizes,
     /// The first damage that was found since the log's files were last written anew.

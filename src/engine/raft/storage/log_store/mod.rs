@@ -36,7 +36,7 @@ use queue::Queue;
 use record::missing;
 use ringfence_replica::{blocking, tunable};
 use scan::Scan;
-use worker::{Job, Worker};
+use worker::{Job, WAITING_BYTES_MAX, WAITING_ENTRIES_MAX, Worker};
 
 use super::{
     backends::{Flaw, LogEngine, Mark, Write, checking::finding},
@@ -200,6 +200,12 @@ impl LogStore {
     /// the log has [damage](Self::damage).
     pub fn withhold(&self) {
         self.shared.queue.submit(Job::Withhold);
+    }
+
+    /// Notes the commit that has come with a leader's entries, before they are appended. No caller
+    /// waits for the sync of a committed entry, so several may share one.
+    pub fn expect_entries(&self, leader_commit: Option<LogId>) {
+        self.shared.index.lock().leader_commit = leader_commit;
     }
 
     /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
@@ -464,11 +470,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ringfence_probes::hooks::appended(last.index);
         }
         let committed = index.take_committed();
+        let is_committed = index.last <= index.leader_commit;
         drop(index);
         let bytes = records.iter().map(|(_, record)| record.len() as u64).sum();
         self.shared.growth.appended(records.len() as u64, bytes);
         self.shared.free_space.appended(bytes);
-        self.shared.queue.submit(Job::Append { committed, records, flushed });
+        // A member that catches up gets many entries at once, and mustn't be slowed.
+        let may_wait = is_committed && records.len() <= WAITING_ENTRIES_MAX && bytes <= WAITING_BYTES_MAX;
+        self.shared.queue.submit(Job::Append { committed, records, flushed, may_wait });
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use ringfence_probes::{
 };
 use tokio::sync::mpsc;
 
-use super::worker::{Batch, Job, Worker};
+use super::worker::{Batch, COMMITTED_WAIT, Job, Worker};
 use crate::{
     runtime::Runtime,
     storage::backends::{Mark, Write},
@@ -24,7 +24,11 @@ impl Queue {
         let (jobs, mut queue) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             while let first @ (Ok(Some(_)) | Err(_)) = Runtime::timeout(worker.patience(), queue.recv()).await {
-                if let Some(batch) = worker.begin(first.ok().flatten(), std::iter::from_fn(|| queue.try_recv().ok())) {
+                let first = first.ok().flatten();
+                let waited =
+                    if first.as_ref().is_some_and(Job::may_wait) { wait(&mut queue).await } else { Vec::new() };
+                let queued = waited.into_iter().chain(std::iter::from_fn(|| queue.try_recv().ok()));
+                if let Some(batch) = worker.begin(first, queued) {
                     let result = write(&worker, &batch).await;
                     worker.finish(batch, &result);
                 }
@@ -42,6 +46,19 @@ impl Queue {
     pub fn close(&self) {
         self.0.lock().take();
     }
+}
+
+async fn wait(queue: &mut mpsc::UnboundedReceiver<Job>) -> Vec<Job> {
+    let mut jobs = Vec::new();
+    let collect = async {
+        while jobs.last().is_none_or(Job::may_wait)
+            && let Some(job) = queue.recv().await
+        {
+            jobs.push(job);
+        }
+    };
+    let _ = tokio::time::timeout(COMMITTED_WAIT, collect).await;
+    jobs
 }
 
 async fn write(worker: &Worker, batch: &Batch) -> io::Result<()> {

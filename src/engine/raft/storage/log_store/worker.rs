@@ -39,10 +39,16 @@ const VERIFY_EVERY: Duration = Duration::from_millis(250);
 /// batch. A separate batch costs an extra sync, which would delay appends if the log were busy.
 const IDLE_AFTER: Duration = Duration::from_millis(50);
 
+/// How long an append of committed entries waits for others to share its sync.
+pub const COMMITTED_WAIT: Duration = Duration::from_millis(10);
+/// A larger append doesn't wait.
+pub const WAITING_ENTRIES_MAX: usize = 4;
+pub const WAITING_BYTES_MAX: u64 = 64 << 10;
+
 pub enum Job {
     /// Appends records with consecutive indexes. `committed` is a new commit index for the same
     /// batch, and refers only to entries from earlier jobs.
-    Append { committed: Option<Write>, records: Vec<(u64, Bytes)>, flushed: Flushed },
+    Append { committed: Option<Write>, records: Vec<(u64, Bytes)>, flushed: Flushed, may_wait: bool },
     /// Sets a mark or truncates the log. Without a write, only waits for all earlier jobs.
     Write { write: Option<Write>, done: Done },
     /// Writes the purged mark. The entries up to `upto` are removed once that mark is durable.
@@ -55,6 +61,13 @@ pub enum Job {
     Rewrite { evidence: Option<String>, done: Done },
     /// Withholds the answers to appends and votes until the damaged log is written anew.
     Withhold,
+}
+
+impl Job {
+    /// Whether the batch may begin only after [`COMMITTED_WAIT`], or at a job that may not wait.
+    pub fn may_wait(&self) -> bool {
+        matches!(self, Self::Append { may_wait: true, .. })
+    }
 }
 
 /// A caller that waits for a batch to become durable.
@@ -208,7 +221,7 @@ impl Worker {
 
     fn gather(&mut self, job: Job, batch: &mut Batch) {
         let waiter = match job {
-            Job::Append { committed, records, flushed } => {
+            Job::Append { committed, records, flushed, .. } => {
                 batch.writes.extend(committed);
                 batch.last = records.last().map(|(index, _)| *index).or(batch.last);
                 batch.writes.extend(records.into_iter().map(|(index, record)| Write::Append { index, record }));
