@@ -212,6 +212,7 @@ STEPS = [
         measure("patterns", "--small"),
         measure("overload", "--small"),
         measure("instructions"),
+        measure("entry-calls", '"$RINGFENCED"'),
         measure("large-requests", '"$RINGFENCED" --small'),
         measure("gateway-cost", '"$binaries"'),
         measure("languages", "bench 2"),
