@@ -321,6 +321,9 @@ pub struct Request {
     pub by: ::core::option::Option<Caller>,
     #[prost(fixed64, tag = "16")]
     pub connection: u64,
+    /// Level 6.
+    #[prost(message, optional, tag = "21")]
+    pub write_id: ::core::option::Option<WriteId>,
     #[prost(
         oneof = "request::Command",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20"
@@ -482,6 +485,14 @@ pub struct RequestId {
     pub session: u64,
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteId {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(fixed64, tag = "2")]
+    pub random: u64,
 }
 /// Enables the features of this level, once all members understand it.
 #[allow(clippy::all)]
@@ -1699,7 +1710,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1743,6 +1754,8 @@ pub mod state_record {
         OldPassword(super::UserPassword),
         #[prost(message, tag = "15")]
         Revocation(super::Revocation),
+        #[prost(message, tag = "16")]
+        SingleWrite(super::StateSingleWrite),
     }
 }
 #[allow(clippy::all)]
@@ -1827,6 +1840,16 @@ pub struct StateRemembered {
     #[prost(fixed64, tag = "3")]
     pub command: u64,
     #[prost(message, optional, tag = "4")]
+    pub result: ::core::option::Option<Result>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StateSingleWrite {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<WriteId>,
+    #[prost(fixed64, tag = "2")]
+    pub command: u64,
+    #[prost(message, optional, tag = "3")]
     pub result: ::core::option::Option<Result>,
 }
 #[allow(clippy::all)]

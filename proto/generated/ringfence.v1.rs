@@ -33,13 +33,22 @@ pub struct ResponseHeader {
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestId {
-    /// The session that sends the write; it must be alive.
+    /// The session that sends the write; it must be alive. 0 with `write_id`.
     #[prost(uint64, tag = "1")]
     pub session_id: u64,
     /// 1, 2, 3, … in the order of the client's requests. Use each number for only one request. A
     /// number that is 64 or more below the highest so far fails with SEQUENCE_TOO_OLD.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
+    /// Level 6, for Put, Delete and Txn. A random number that identifies a write without a session, so
+    /// that a program which writes once needn't open one. `sequence` is then the revision of a recent
+    /// response's header. Send both unchanged in each retry.
+    ///
+    /// The cluster keeps the responses to the 8192 such writes with the highest revisions, if they
+    /// take at most 1 KiB: the keys and values, and 128 bytes for the write, each operation and each
+    /// returned key. It refuses an older write with SEQUENCE_TOO_OLD, so no late copy takes effect.
+    #[prost(fixed64, tag = "3")]
+    pub write_id: u64,
 }
 /// One version of one key.
 #[allow(clippy::all)]
@@ -2305,10 +2314,12 @@ pub struct AccessPutUserRequest {
     #[prost(string, optional, tag = "8")]
     pub present_password: ::core::option::Option<::prost::alloc::string::String>,
     /// With `password` alone: the present password and its tokens stay valid beside the new one. Fails
-    /// if the user has two other passwords. It needs feature level 6, and older members ignore it.
+    /// if the user has two other passwords, or only this one. It needs feature level 6, and older
+    /// members ignore it.
     #[prost(bool, tag = "9")]
     pub keep_old_password: bool,
-    /// Alone: ends the password that `keep_old_password` has kept, and its tokens. It needs level 6.
+    /// Alone: ends the password that `keep_old_password` has kept, and its tokens. Fails if there is
+    /// none. It needs level 6.
     #[prost(bool, tag = "10")]
     pub retire_old_password: bool,
 }
@@ -4555,9 +4566,19 @@ pub struct TxnRequest {
     #[prost(message, optional, tag = "4")]
     pub request_id: ::core::option::Option<RequestId>,
 }
-/// At most 4 MiB. If the responses together are larger, the transaction still takes effect. The
-/// member first shortens its ranges, the last ones first, and sets `more` in them. Then it shortens
-/// the `prev_kvs` of deletions, whose `deleted` keeps the full count.
+/// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
+/// with LIMIT_EXCEEDED before it writes. These limits apply:
+///
+/// * A range returns at most 10000 entries.
+/// * The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
+/// * With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
+///
+/// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
+/// write, a range of several keys that is over these limits also ends early, and sets `more`.
+///
+/// Below level 6, a transaction with a larger response still takes effect. The member shortens its
+/// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
+/// keeps the full count.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TxnResponse {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringfence_core::{
     Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request, RequestId,
-    Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which,
+    Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which, WriteId,
     levels::LEVEL_INSTANCE,
     query::{Filter, Range, Select, Sort},
 };
@@ -19,6 +19,7 @@ use super::{
 pub fn request_to(request: &Request) -> pb::Request {
     pb::Request {
         id: request.id.map(|id| pb::RequestId { session: id.session.0, sequence: id.sequence }),
+        write_id: request.write_id.map(write_id_to),
         by: request.by.as_ref().map(access::caller_to),
         connection: request.connection,
         command: Some(command_to(&request.command)),
@@ -32,10 +33,19 @@ pub fn request_to(request: &Request) -> pb::Request {
 pub fn request_from(message: pb::Request) -> Result<Request, DecodeError> {
     Ok(Request {
         id: message.id.map(|id| RequestId { session: SessionId(id.session), sequence: id.sequence }),
+        write_id: message.write_id.map(write_id_from),
         connection: message.connection,
         by: message.by.map(access::caller_from),
         command: command_from(message.command.ok_or(DecodeError::Missing("command"))?)?,
     })
+}
+
+pub(super) fn write_id_to(id: WriteId) -> pb::WriteId {
+    pb::WriteId { revision: id.revision, random: id.random }
+}
+
+pub(super) fn write_id_from(id: pb::WriteId) -> WriteId {
+    WriteId { revision: id.revision, random: id.random }
 }
 
 fn command_to(command: &Command) -> pb::request::Command {

@@ -2,14 +2,14 @@
 
 use ringfence_core::{
     KeyVersion, SessionId,
-    snapshot::{Claim, Header, Permits, Record, Remembered, Session, Trailer},
+    snapshot::{Claim, Header, Permits, Record, Remembered, Session, SingleWrite, Trailer},
 };
 use ringfence_proto::storage as pb;
 
 use super::{
     DecodeError, access,
     calls::{call_from, call_to},
-    command::{mode_from, mode_to, session_kind_from, session_kind_to},
+    command::{mode_from, mode_to, session_kind_from, session_kind_to, write_id_from, write_id_to},
     fields::{own, session_from},
     result_from, result_to, tree,
 };
@@ -57,6 +57,11 @@ pub fn record_to(record: Record) -> pb::StateRecord {
             sequence: remembered.sequence,
             command: remembered.command,
             result: Some(result_to(&remembered.result)),
+        }),
+        Record::SingleWrite(write) => Message::SingleWrite(pb::StateSingleWrite {
+            id: Some(write_id_to(write.id)),
+            command: write.command,
+            result: Some(result_to(&write.result)),
         }),
         Record::Calls(calls) => Message::Calls(pb::Calls { calls: calls.into_iter().map(call_to).collect() }),
         Record::Claim(claim) => Message::Claim(pb::StateClaim {
@@ -131,6 +136,11 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
             sequence: remembered.sequence,
             command: remembered.command,
             result: result_from(remembered.result.ok_or(DecodeError::Missing("remembered result"))?)?,
+        }),
+        Message::SingleWrite(write) => Record::SingleWrite(SingleWrite {
+            id: write_id_from(write.id.ok_or(DecodeError::Missing("write id"))?),
+            command: write.command,
+            result: result_from(write.result.ok_or(DecodeError::Missing("write result"))?)?,
         }),
         Message::Calls(list) => Record::Calls(list.calls.into_iter().map(call_from).collect()),
         Message::Claim(claim) => Record::Claim(Claim {

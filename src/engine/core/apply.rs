@@ -1,7 +1,7 @@
 //! Applies an entry: runs its requests in order, and dispatches each command to its module.
 
 use crate::access::Revoked;
-use crate::command::{Command, Entry, Request, RequestId};
+use crate::command::{Command, Entry, Request, RequestId, WriteId};
 use crate::hash;
 use crate::levels::{LEVEL_ACCESS, LEVEL_ETCD, LEVEL_INSTANCE, LEVEL_KEPT_REPLIES};
 use crate::limits;
@@ -29,9 +29,10 @@ impl Step<'_> {
     /// Runs one request and records its reply.
     fn request(&mut self, request: &Request) {
         self.part = EndedBy::Request(self.outcome.replies.len());
-        let reply = self.state.admit_caller(request).and_then(|()| match request.id {
-            None => self.run_unnumbered(request),
-            Some(id) => self.run_once(id, request),
+        let reply = self.state.admit_caller(request).and_then(|()| match (request.id, request.write_id) {
+            (None, None) => self.run_unnumbered(request),
+            (Some(id), _) => self.run_once(id, request),
+            (None, Some(id)) => self.run_single(id, request),
         });
         self.outcome.replies.push(reply);
     }
@@ -67,6 +68,19 @@ impl Step<'_> {
         if remembered.is_some() {
             self.digest.tag(tag::REMEMBER).number(id.session.0).number(id.sequence).number(hash).flag(result.is_ok());
         }
+        result
+    }
+
+    /// Like [`Self::run_once`], for a write without a session.
+    fn run_single(&mut self, id: WriteId, request: &Request) -> Result<Reply, Refusal> {
+        let hash = hash::command(&request.command);
+        if let Some(first) = self.state.single_writes.recall(id, hash, self.state.keyspace.revision)? {
+            return first.result();
+        }
+        self.state.admit(request)?;
+        let result = self.command(request);
+        self.state.single_writes.remember(id, hash, &result);
+        self.digest.tag(tag::SINGLE_WRITE).number(id.revision).number(id.random).number(hash).flag(result.is_ok());
         result
     }
 

@@ -10,7 +10,7 @@ pub use crate::claims::calls::{ATTEMPT_DRAWN, CallClaims};
 use crate::keyspace::selection::Range;
 use crate::tree::command::Tree;
 
-pub use crate::ids::{Revision, SessionId, Token};
+pub use crate::ids::{Revision, SessionId, Token, WriteId};
 pub use crate::keyspace::selection::Span;
 
 /// One log entry: a timestamp, and requests that are applied in order.
@@ -32,6 +32,8 @@ pub struct Entry {
 pub struct Request {
     /// Present if the command must be applied at most once, no matter how often the client retries.
     pub id: Option<RequestId>,
+    /// Takes the place of `id` for a caller without a session. It is ignored beside an `id`.
+    pub write_id: Option<WriteId>,
     /// The id of the connection that sent the request, if the session is
     /// [attached](SessionKind::Attached); otherwise 0. An attached session's writes are numbered
     /// and run in order: a write is refused if the previous write didn't run.
@@ -44,7 +46,7 @@ pub struct Request {
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { id: None, connection: 0, by: None, command }
+        Self { id: None, write_id: None, connection: 0, by: None, command }
     }
 }
 

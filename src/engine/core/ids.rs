@@ -17,3 +17,13 @@ impl std::fmt::Display for SessionId {
         write!(f, "{:016x}", self.0)
     }
 }
+
+/// Identifies a write without a session, so that retries can be recognised. Ids are ordered by
+/// their revisions, which lets the state forget old ones and still refuse their late copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteId {
+    /// A revision that the caller saw shortly before its first attempt.
+    pub revision: Revision,
+    /// Tells the writes with the same revision apart.
+    pub random: u64,
+}

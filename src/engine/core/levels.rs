@@ -10,7 +10,8 @@
 //! - Level 3 adds the tree of nodes, and keys that expire.
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
 //! - Level 5 adds the calls of a claim, and wide transactions.
-//! - Level 6 lets users and roles change without harm to others, and bounds the kept replies.
+//! - Level 6 lets users and roles change without harm to others, bounds the kept replies, and
+//!   recognises the retries of writes without a session.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -56,6 +57,9 @@ pub const LEVEL_ACCESS: u32 = 6;
 /// together.
 pub const LEVEL_KEPT_REPLIES: u32 = 6;
 
+/// The level that adds a write's [id without a session](crate::WriteId).
+pub const LEVEL_SINGLE_WRITES: u32 = 6;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -73,6 +77,9 @@ impl Request {
     /// Returns the lowest feature level at which this request may be proposed. Members that support
     /// only a lower level can't decode the request.
     pub fn level(&self) -> u32 {
+        if self.write_id.is_some() {
+            return LEVEL_SINGLE_WRITES;
+        }
         if self.by.as_ref().is_some_and(|by| by.is_machine) {
             return LEVEL_ACCESS;
         }

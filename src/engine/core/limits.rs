@@ -109,6 +109,13 @@ pub const KEPT_REPLIES_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of replies that one request evicts for that limit. It bounds the time of one
 /// `apply`, and makes room for a reply of any size.
 pub const EVICTIONS_PER_REQUEST_MAX: usize = 16_384;
+/// Number of writes without a session whose replies the state keeps, from level 6 on. A retry
+/// follows within seconds, and a thousand commands a second take eight to push its write out. The
+/// retry is then refused. These replies are a fixed part of a member's memory.
+pub const SINGLE_WRITES_MAX: usize = 8192;
+/// Maximum bytes of such a reply: enough for a few puts. The retry of a write with a larger reply
+/// gets [`crate::Refusal::ReplyNotKept`].
+pub const SINGLE_WRITE_REPLY_BYTES_MAX: usize = 1024;
 /// Maximum bytes of a node's path. The node's key is two bytes longer, because of the prefix `zk`.
 pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
 /// Maximum number of operations in one tree command. Bounds the time of one `apply`.

@@ -15,6 +15,7 @@ use crate::keyspace::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use crate::refusal::Refusal;
 use crate::sessions::Sessions;
 use crate::sessions::ends::Ends;
+use crate::sessions::single_writes::SingleWrites;
 use crate::tree::records::Records;
 
 /// The replicated state. Cloning is cheap: the maps share structure.
@@ -35,6 +36,7 @@ pub struct State {
     pub(crate) instance: u64,
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
+    pub(crate) single_writes: SingleWrites,
     pub(crate) queues: Queues,
     pub(crate) rules: Rules,
     pub(crate) ends: Ends,
@@ -57,7 +59,20 @@ impl State {
     /// keys, it compares only the revisions, because each member spills history at its own pace.
     #[cfg(madsim)]
     pub fn differing_part(&self, other: &Self) -> Option<&'static str> {
-        let Self { clock_ms, sequential, hash, level, instance, keyspace, sessions, queues, rules, ends, nodes } = self;
+        let Self {
+            clock_ms,
+            sequential,
+            hash,
+            level,
+            instance,
+            keyspace,
+            sessions,
+            single_writes,
+            queues,
+            rules,
+            ends,
+            nodes,
+        } = self;
         let parts = [
             ("clocks", *clock_ms == other.clock_ms),
             ("sequential numbers", *sequential == other.sequential),
@@ -66,6 +81,7 @@ impl State {
             ("revisions", keyspace.revision == other.keyspace.revision),
             ("compacted revisions", keyspace.compacted == other.keyspace.compacted),
             ("sessions", *sessions == other.sessions),
+            ("writes without a session", *single_writes == other.single_writes),
             ("queues", *queues == other.queues),
             ("access rules", *rules == other.rules),
             ("expiry times", *ends == other.ends),

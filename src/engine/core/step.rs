@@ -37,6 +37,7 @@ pub(crate) mod tag {
     pub const GRANT: u8 = 4;
     pub const SESSION_END: u8 = 5;
     pub const REMEMBER: u8 = 6;
+    pub const SINGLE_WRITE: u8 = 7;
     pub const LEVEL: u8 = 23;
     pub const END: u8 = 60;
     pub const INSTANCE: u8 = 90;

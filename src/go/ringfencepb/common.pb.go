@@ -305,11 +305,19 @@ func (x *ResponseHeader) GetInstanceId() uint64 {
 // transaction's comparisons held.
 type RequestId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The session that sends the write; it must be alive.
+	// The session that sends the write; it must be alive. 0 with `write_id`.
 	SessionId uint64 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// 1, 2, 3, … in the order of the client's requests. Use each number for only one request. A
 	// number that is 64 or more below the highest so far fails with SEQUENCE_TOO_OLD.
-	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// Level 6, for Put, Delete and Txn. A random number that identifies a write without a session, so
+	// that a program which writes once needn't open one. `sequence` is then the revision of a recent
+	// response's header. Send both unchanged in each retry.
+	//
+	// The cluster keeps the responses to the 8192 such writes with the highest revisions, if they
+	// take at most 1 KiB: the keys and values, and 128 bytes for the write, each operation and each
+	// returned key. It refuses an older write with SEQUENCE_TOO_OLD, so no late copy takes effect.
+	WriteId       uint64 `protobuf:"fixed64,3,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -354,6 +362,13 @@ func (x *RequestId) GetSessionId() uint64 {
 func (x *RequestId) GetSequence() uint64 {
 	if x != nil {
 		return x.Sequence
+	}
+	return 0
+}
+
+func (x *RequestId) GetWriteId() uint64 {
+	if x != nil {
+		return x.WriteId
 	}
 	return 0
 }
@@ -636,11 +651,12 @@ const file_ringfence_v1_common_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x1f\n" +
 	"\vinstance_id\x18\x05 \x01(\x06R\n" +
-	"instanceId\"F\n" +
+	"instanceId\"a\n" +
 	"\tRequestId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xf7\x01\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x19\n" +
+	"\bwrite_id\x18\x03 \x01(\x06R\awriteId\"\xf7\x01\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +

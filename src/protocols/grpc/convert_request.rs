@@ -11,12 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_core::{
     Claim, Compare, Delete, Mode, Op, Put, Refusal, Relation, RequestId, Revision, SessionId, Span, Target, Txn,
+    WriteId,
     command::ATTEMPT_DRAWN,
     limits,
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::v1;
-use ringfence_service::{Freshness, Remark, Underway};
+use ringfence_service::{Freshness, Remark, Underway, writes::Identified};
 use tonic::{Request, Status};
 
 use super::errors::{invalid, limit_exceeded, refused};
@@ -72,10 +73,27 @@ pub fn session_id_or_none(id: u64) -> Result<Option<SessionId>, Status> {
 /// INVALID_ARGUMENT for a bad session id or a sequence of 0.
 pub fn request_id(id: Option<v1::RequestId>) -> Result<Option<RequestId>, Status> {
     let Some(id) = id else { return Ok(None) };
+    if id.write_id != 0 {
+        return Err(invalid("request_id.write_id is only for a put, a deletion or a transaction, with session_id 0"));
+    }
     if id.sequence == 0 {
         return Err(invalid("request_id.sequence must be at least 1"));
     }
     Ok(Some(RequestId { session: session_id(id.session_id)?, sequence: id.sequence }))
+}
+
+/// Converts the id of a put, a deletion or a transaction, which needs no session.
+///
+/// # Errors
+/// As [`request_id`].
+pub fn identified(id: Option<v1::RequestId>) -> Result<Identified, Status> {
+    match id {
+        Some(v1::RequestId { session_id: 0, sequence: revision @ 1.., write_id: random @ 1.. }) => {
+            Ok(Identified { id: None, write_id: Some(WriteId { revision, random }) })
+        }
+        Some(v1::RequestId { sequence: 0, .. }) => Err(invalid("request_id.sequence must be at least 1")),
+        id => Ok(Identified { id: request_id(id)?, write_id: None }),
+    }
 }
 
 /// Converts a lock mode and its number of permits.

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     answer_size::{fit_txn, respond},
     convert::{header, key_value, range_response, response_header, txn_response},
-    convert_request::{self, freshness, page, request_id, underway},
+    convert_request::{self, freshness, identified, page, underway},
     errors::{Reply, invalid, limit_exceeded, refused, status},
     frontend::Frontend,
     nodes, whole_reads,
@@ -35,9 +35,9 @@ impl kv_server::Kv for Frontend {
     async fn put(&self, request: Request<v1::PutRequest>) -> Reply<v1::PutResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
-        let id = request_id(request.request_id)?;
+        let id = identified(request.request_id)?;
         let put = convert_request::put(request)?;
-        let Written { key, prev, revision } = self.service.write_once(put, id, underway).await.map_err(status)?;
+        let Written { key, prev, revision } = self.service.write_identified(put, id, underway).await.map_err(status)?;
         let header = Some(response_header(self.service.header_at(revision)));
         Ok(Response::new(v1::PutResponse { header, key, prev_kv: prev.map(key_value) }))
     }
@@ -45,9 +45,10 @@ impl kv_server::Kv for Frontend {
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
-        let id = request_id(request.request_id)?;
+        let id = identified(request.request_id)?;
         let keys = convert_request::delete(request)?;
-        let Deleted { deleted, prev, revision } = self.service.write_once(keys, id, underway).await.map_err(status)?;
+        let Deleted { deleted, prev, revision } =
+            self.service.write_identified(keys, id, underway).await.map_err(status)?;
         let header = Some(response_header(self.service.header_at(revision)));
         Ok(Response::new(v1::DeleteResponse { header, deleted, prev_kvs: prev.into_iter().map(key_value).collect() }))
     }
@@ -55,7 +56,7 @@ impl kv_server::Kv for Frontend {
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
-        let id = request_id(request.request_id)?;
+        let id = identified(request.request_id)?;
         let reply =
             whole_reads::write(&self.service, convert_request::txn(request)?, id, underway).await.map_err(status)?;
         let header = response_header(self.service.header_at(reply.revision));

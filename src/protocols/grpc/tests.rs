@@ -111,7 +111,7 @@ fn session_ids_and_sequence_numbers_are_validated() {
     assert_eq!(request::session_id_or_none(0).unwrap(), None);
     invalid(request::session_id_or_none(u64::MAX), "INVALID_ARGUMENT");
     assert!(request::request_id(None).unwrap().is_none());
-    let id = |session_id, sequence| request::request_id(Some(v1::RequestId { session_id, sequence }));
+    let id = |session_id, sequence| request::request_id(Some(v1::RequestId { session_id, sequence, write_id: 0 }));
     assert_eq!(id(1, 2).unwrap().unwrap().sequence, 2);
     invalid(id(1, 0), "INVALID_ARGUMENT");
     invalid(id(0, 1), "INVALID_ARGUMENT");
@@ -177,7 +177,8 @@ fn a_transaction_is_converted_whole() {
     let nothing = v1::Compare { target: None, ..compare };
     invalid(request::txn(v1::TxnRequest { compare: vec![nothing], ..txn.clone() }), "INVALID_ARGUMENT");
     invalid(request::txn(v1::TxnRequest { then: vec![v1::TxnOp { op: None }], ..txn.clone() }), "INVALID_ARGUMENT");
-    let numbered = v1::PutRequest { request_id: Some(v1::RequestId { session_id: 1, sequence: 1 }), ..put };
+    let numbered =
+        v1::PutRequest { request_id: Some(v1::RequestId { session_id: 1, sequence: 1, write_id: 0 }), ..put };
     invalid(request::txn(v1::TxnRequest { r#else: vec![op(numbered)], ..txn }), "INVALID_ARGUMENT");
 }
 
@@ -220,7 +221,7 @@ fn nested_transactions_are_converted() {
     let converted = request::txn(outer.clone()).unwrap();
     let Op::Txn(converted) = &converted.then[0] else { panic!("{converted:?}") };
     assert_eq!(converted.compare[0].span, Span::Prefix("jobs/".into()));
-    let id = Some(v1::RequestId { session_id: 1, sequence: 1 });
+    let id = Some(v1::RequestId { session_id: 1, sequence: 1, write_id: 0 });
     let numbered = v1::TxnRequest { then: vec![op(v1::TxnRequest { request_id: id, ..inner })], ..Default::default() };
     invalid(request::txn(numbered), "INVALID_ARGUMENT");
 

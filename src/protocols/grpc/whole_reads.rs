@@ -5,9 +5,9 @@
 //! with a write, are [whole](ringfence_core::query::Range::whole). Other lists are paged.
 
 use ringfence_core::{
-    Op, Refusal, RequestId, Span, Txn, TxnReply, levels::LEVEL_KEPT_REPLIES, limits::RANGE_ENTRIES_MAX, query::Select,
+    Op, Refusal, Span, Txn, TxnReply, levels::LEVEL_KEPT_REPLIES, limits::RANGE_ENTRIES_MAX, query::Select,
 };
-use ringfence_service::{Service, ServiceError, Underway};
+use ringfence_service::{Service, ServiceError, Underway, writes::Identified};
 
 /// The flag is part of the hash by which the state recognizes a retry. Members that support only
 /// lower levels don't set it, so no member does while a retry may reach one of those.
@@ -17,19 +17,19 @@ const LEVEL_WHOLE: u32 = LEVEL_KEPT_REPLIES;
 pub async fn write(
     service: &Service,
     mut txn: Txn,
-    id: Option<RequestId>,
+    id: Identified,
     underway: Option<Underway>,
 ) -> Result<TxnReply, ServiceError> {
     if !mark(&mut txn, false) {
-        return service.write_once(txn, id, underway).await;
+        return service.write_identified(txn, id, underway).await;
     }
     let mut paged = txn.clone();
     unmark(&mut paged);
     let (first, second) = if service.level() >= LEVEL_WHOLE { (txn, paged) } else { (paged, txn) };
-    match service.write_once(first, id, underway).await {
+    match service.write_identified(first, id, underway).await {
         // The level may have risen between two attempts. The sequence number is taken, so the other
         // form can only fetch the first answer.
-        Err(ServiceError::Refused(Refusal::SequenceReused { .. })) => service.write(second, id).await,
+        Err(ServiceError::Refused(Refusal::SequenceReused { .. })) => service.write_identified(second, id, None).await,
         answer => answer,
     }
 }

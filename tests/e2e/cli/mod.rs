@@ -12,4 +12,5 @@ mod local_cluster;
 mod once;
 mod output;
 mod renewal;
+mod single_writes;
 mod stopping;

@@ -98,7 +98,7 @@ async fn a_late_write_with_a_request_id_or_a_revision_undoes_nothing() {
     let (mut raw, address) = (cluster.raw(1), cluster.node(1).client_address());
     let session_id = raw.open(HOUR_MS).await.unwrap();
     let token = raw.election.campaign(campaign("e", session_id)).await.unwrap().into_inner().claim.unwrap().token;
-    let id = |sequence| Some(RequestId { session_id, sequence });
+    let id = |sequence| Some(RequestId { session_id, sequence, write_id: 0 });
     for (sequence, value) in [(1, "old"), (3, "new"), (1, "old")] {
         raw.kv.put(PutRequest { request_id: id(sequence), ..put("numbered", value) }).await.unwrap();
         let proclaim =

@@ -143,7 +143,7 @@ async fn sequential_keys_never_repeat() {
 async fn a_numbered_write_has_one_effect() {
     let (_cluster, mut node) = TestCluster::single().await;
     let session_id = node.open(60_000).await.unwrap();
-    let once = PutRequest { request_id: Some(RequestId { session_id, sequence: 1 }), ..put("once", "x") };
+    let once = PutRequest { request_id: Some(RequestId { session_id, sequence: 1, write_id: 0 }), ..put("once", "x") };
     let first = node.kv.put(once.clone()).await.unwrap().into_inner();
     let revision = first.header.unwrap().revision;
     node.kv.put(once.clone()).await.unwrap();

@@ -20,7 +20,7 @@ use crate::http::api::open;
 const TTL: Duration = Duration::from_secs(3600);
 
 /// Counts the log entries that have carried requests so far. The leader's clock ticks don't count.
-async fn entries(cluster: &TestCluster) -> u64 {
+pub async fn entries(cluster: &TestCluster) -> u64 {
     let metrics = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
 }

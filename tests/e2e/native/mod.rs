@@ -6,7 +6,7 @@ mod gzip;
 mod heartbeats;
 mod holds;
 mod keys;
-mod lock_entries;
+pub mod lock_entries;
 pub mod lock_sets;
 mod locks;
 mod manual;

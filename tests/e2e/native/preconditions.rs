@@ -21,7 +21,8 @@ async fn sessions_that_are_not_alive() {
         let name = bytes("l");
         let bound = PutRequest { session_id, ..put("k", "v") };
         refused("a bound key", node.kv.put(bound).await, Code::FailedPrecondition, "SESSION_UNKNOWN");
-        let numbered = PutRequest { request_id: Some(RequestId { session_id, sequence: 1 }), ..put("k", "v") };
+        let numbered =
+            PutRequest { request_id: Some(RequestId { session_id, sequence: 1, write_id: 0 }), ..put("k", "v") };
         refused("a numbered write", node.kv.put(numbered).await, Code::FailedPrecondition, "SESSION_UNKNOWN");
         let acquire = LockAcquireRequest { name: name.clone(), session_id, ..Default::default() };
         refused("a claim", node.lock.acquire(acquire).await, Code::FailedPrecondition, "SESSION_UNKNOWN");
@@ -87,7 +88,8 @@ async fn revisions_that_are_gone_or_not_yet_there() {
     refused("compacting back", node.kv.compact(compact(2)).await, Code::OutOfRange, "REVISION_COMPACTED");
     refused("compacting ahead", node.kv.compact(compact(5)).await, Code::OutOfRange, "REVISION_FUTURE");
     let session_id = node.open(60_000).await.unwrap();
-    let numbered = |sequence| PutRequest { request_id: Some(RequestId { session_id, sequence }), ..put("k", "x") };
+    let numbered =
+        |sequence| PutRequest { request_id: Some(RequestId { session_id, sequence, write_id: 0 }), ..put("k", "x") };
     node.kv.put(numbered(100)).await.unwrap();
     refused("a number too old", node.kv.put(numbered(1)).await, Code::FailedPrecondition, "SEQUENCE_TOO_OLD");
     let close = SessionCloseRequest { session_id };

@@ -65,7 +65,8 @@ async fn transactions(node: &mut Raw) {
     invalid("an operation that says nothing", node.kv.txn(txn(nothing)).await, "INVALID_ARGUMENT");
     let nothing = TxnRequest { compare: vec![Compare { key: bytes("k"), ..Default::default() }], ..Default::default() };
     invalid("a comparison that says nothing", node.kv.txn(nothing).await, "INVALID_ARGUMENT");
-    let numbered = PutRequest { request_id: Some(RequestId { session_id: 1, sequence: 1 }), ..put("a", "") };
+    let numbered =
+        PutRequest { request_id: Some(RequestId { session_id: 1, sequence: 1, write_id: 0 }), ..put("a", "") };
     invalid("a number within a transaction", node.kv.txn(txn(vec![then_put(numbered)])).await, "INVALID_ARGUMENT");
 }
 

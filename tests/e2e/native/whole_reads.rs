@@ -101,7 +101,7 @@ async fn a_retry_gets_its_first_answer_after_the_level_has_risen() {
     let session_id = until("a session", async || cluster.raw(1).open(600_000).await).await;
     let request = |value| {
         let then = [txn_op::Op::Range(prefix("a")), txn_op::Op::Put(put("a", value))].map(|op| TxnOp { op: Some(op) });
-        TxnRequest { then: then.into(), request_id: Some(RequestId { session_id, sequence: 1 }), ..Default::default() }
+        TxnRequest { then: then.into(), request_id: Some(RequestId { session_id, sequence: 1, write_id: 0 }), ..Default::default() }
     };
     let first = cluster.raw(1).kv.txn(request("1")).await.unwrap().into_inner();
     server.stop().await;

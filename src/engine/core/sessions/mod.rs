@@ -15,6 +15,7 @@ pub(crate) mod first_reply;
 mod kept;
 pub(crate) mod lifecycle;
 pub(crate) mod retry;
+pub(crate) mod single_writes;
 
 use std::sync::Arc;
 

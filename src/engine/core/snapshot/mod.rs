@@ -6,7 +6,8 @@
 //! 2. The versions at or below the compacted revision, in key order.
 //! 3. All later versions, in the order in which they were written. This preserves the order of the
 //!    events within a revision.
-//! 4. Each session, followed by its stored replies in sequence order.
+//! 4. Each session, followed by its stored replies in sequence order. Then the replies to the
+//!    writes without a session, sorted by id.
 //! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
 //!    followed by its calls.
 //! 6. The roles, the users, their old passwords and the revocations, sorted by name. Then the nodes
@@ -33,9 +34,9 @@ pub use self::restore::Damaged;
 use crate::access::{Revoked, Role, User};
 use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
-use crate::command::{Mode, Revision, SessionId, SessionKind, Token};
+use crate::command::{Mode, Revision, SessionId, SessionKind, Token, WriteId};
 use crate::keyspace::version::KeyVersion;
-use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS};
+use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_SINGLE_WRITES};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -56,6 +57,8 @@ pub enum Record {
     Session(Session),
     /// One reply in the retry table of the preceding session.
     Remembered(Remembered),
+    /// The reply to a write without a session. Backups omit it.
+    SingleWrite(SingleWrite),
     /// Permits that were set for a name.
     Permits(Permits),
     /// One claim in a queue. The claim's value is in the `Version` record of its key.
@@ -142,6 +145,17 @@ pub struct Remembered {
     pub result: Result<Reply, Refusal>,
 }
 
+/// The stored reply to a write without a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SingleWrite {
+    /// The write's id.
+    pub id: WriteId,
+    /// Hash of the command that was sent under this id.
+    pub command: u64,
+    /// The reply to the write's first attempt.
+    pub result: Result<Reply, Refusal>,
+}
+
 /// Permits that were set for a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permits {
@@ -225,6 +239,10 @@ impl State {
             .sessions
             .with_deadlines()
             .flat_map(|(id, session, deadline_ms)| session_records(id, session, deadline_ms));
+        let single_writes = self.single_writes.iter().filter(move |_| level >= LEVEL_SINGLE_WRITES);
+        let sessions = sessions.chain(single_writes.map(|(id, first)| {
+            Record::SingleWrite(SingleWrite { id, command: first.command, result: first.result() })
+        }));
         let permits = self.queues.all_set_permits().map(|(name, permits)| {
             let semaphore = self.queues.get(name).filter(|queue| queue.is_semaphore());
             let owners = semaphore.map_or(0, |queue| queue.owners() as u64);

@@ -15,12 +15,12 @@ use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::span::below;
 use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE};
+use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
 use crate::limits;
 use crate::sessions;
 use crate::sessions::first_reply::FirstReply;
 use crate::sessions::retry::Retries;
-use crate::snapshot::{Claim, FORMAT, Header, Permits, Record, Remembered, Session};
+use crate::snapshot::{Claim, FORMAT, Header, Permits, Record, Remembered, Session, SingleWrite};
 use crate::state::State;
 use crate::tree::records::Counted;
 
@@ -78,7 +78,7 @@ impl Restoring {
         let kind = match record {
             Record::Header(_) => 0,
             Record::Version(_) => 1,
-            Record::Session(_) | Record::Remembered(_) => 2,
+            Record::Session(_) | Record::Remembered(_) | Record::SingleWrite(_) => 2,
             Record::Permits(_) => 3,
             Record::Claim(_) | Record::Calls(_) => 4,
             Record::Role(_) => 5,
@@ -98,6 +98,7 @@ impl Restoring {
             Record::Version(version) => self.version(&version),
             Record::Session(session) => self.session(session),
             Record::Remembered(remembered) => self.remembered(remembered),
+            Record::SingleWrite(write) => self.single_write(&write),
             Record::Permits(permits) => self.permits(permits),
             Record::Claim(claim) => self.claim(&claim),
             Record::Calls(calls) => self.calls(calls),
@@ -179,6 +180,14 @@ impl Restoring {
         let bytes_max = limits::at(self.state.level).retry_bytes_max;
         let restored = self.state.sessions.retries(id, |retries| retries.restore(sequence, first, bytes_max));
         restored.ok_or_else(|| unknown(id))?
+    }
+
+    fn single_write(&mut self, write: &SingleWrite) -> Result<(), String> {
+        if self.state.level < LEVEL_SINGLE_WRITES {
+            return Err("a write without a session is below its level".to_owned());
+        }
+        let first = FirstReply::new(write.command, &write.result);
+        self.state.single_writes.restore(write.id, first, self.state.keyspace.revision)
     }
 
     fn access(&mut self, record: AccessChange) -> Result<(), String> {

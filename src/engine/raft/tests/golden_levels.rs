@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
     Caller, Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
-    SessionKind, State, Txn,
+    SessionKind, State, Txn, WriteId,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
     query::Stats,
@@ -137,6 +137,9 @@ fn level_6() {
     requests.extend(commands.map(Request::from));
     let by = Some(Caller { is_machine: true, ..Caller::default() });
     requests.push(Request { by, ..Command::AdvanceRevision { to: 0 }.into() });
+    let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("single", "write"))], ..Txn::default() });
+    let by = Some(Caller { is_machine: true, ..Caller::default() });
+    requests.push(Request { write_id: Some(WriteId { revision: 1, random: 7 }), by, ..put.into() });
     assert!(requests[1..].iter().all(|request| request.level() == 6));
     let mut state = state();
     let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.clone() }).replies;
@@ -146,6 +149,8 @@ fn level_6() {
     check_peer_messages(6, &requests, &results);
 
     let is_new = |record| matches!(record, Ok(Record::OldPassword(..) | Record::Revocation(..)));
+    let is_single = |record| matches!(record, Ok(Record::SingleWrite(_)));
+    assert!(state.records().any(is_single) && !state.backup_records().any(is_single));
     assert!(state.records().any(is_new) && !state.backup_records().any(is_new));
     assert_eq!(state.backup_level(), 2);
 }

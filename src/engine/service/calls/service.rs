@@ -16,7 +16,7 @@ use ringfence_core::{
 
 use super::{
     write_effect::Underway,
-    writes::{Write, random_session_id},
+    writes::{Identified, Write, random_session_id},
 };
 use crate::{
     access::{
@@ -88,7 +88,18 @@ impl Service {
         id: Option<RequestId>,
         underway: Option<Underway>,
     ) -> impl Future<Output = Result<W::Reply>> {
-        let reply = self.submit(Request { id, ..write.command().into() }, underway.filter(|_| id.is_none()));
+        self.write_identified(write, Identified { id, write_id: None }, underway)
+    }
+
+    /// Writes like [`Service::write_once`], with either kind of id.
+    pub fn write_identified<W: Write>(
+        &self,
+        write: W,
+        Identified { id, write_id }: Identified,
+        underway: Option<Underway>,
+    ) -> impl Future<Output = Result<W::Reply>> {
+        let underway = underway.filter(|_| id.is_none() && write_id.is_none());
+        let reply = self.submit(Request { id, write_id, ..write.command().into() }, underway);
         reply.map(|reply| W::reply(reply?).ok_or(ServiceError::UnexpectedReply))
     }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    ClaimView, Command, Compare, Delete, KeyVersion, Op, OpReply, Put, Reply, Revision, SessionId, Token, Txn,
-    TxnReply, Which,
+    ClaimView, Command, Compare, Delete, KeyVersion, Op, OpReply, Put, Reply, RequestId, Revision, SessionId, Token,
+    Txn, TxnReply, Which, WriteId,
     tree::{Tree, TreeReply},
 };
 
@@ -16,6 +16,13 @@ pub trait Write {
     /// Converts the state machine's reply. Returns `None` if the reply is of the wrong kind, which
     /// is a bug.
     fn reply(reply: Reply) -> Option<Self::Reply>;
+}
+
+/// The ids by which the state recognises a write's retries. A write has at most one of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Identified {
+    pub id: Option<RequestId>,
+    pub write_id: Option<WriteId>,
 }
 
 /// Closes a session. Replies with the number of keys and claims that were deleted.

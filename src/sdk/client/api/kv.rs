@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     call::{Error, Failure, Result, Revision, Safety, SessionId},
-    session::{Client, Session},
+    session::{Client, ReplySize, Session},
     wire::{HasHeader as _, UnaryRequest},
 };
 
@@ -38,7 +38,14 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub fn kv(&self) -> Kv {
-        Kv { client: self.clone(), session: None }
+        Kv { client: self.clone(), session: None, is_single: false }
+    }
+
+    /// Like [`Client::kv`], for a program that writes once and ends. A write then opens a session
+    /// only if it needs one. Only for the `ringfence` command.
+    #[doc(hidden)]
+    pub fn kv_for_single_write(&self) -> Kv {
+        Kv { is_single: true, ..self.kv() }
     }
 }
 
@@ -47,7 +54,7 @@ impl Session {
     /// sequence number. The client retries a write until it gets an answer, the call's deadline
     /// passes, or the session ends.
     pub fn kv(&self) -> Kv {
-        Kv { client: self.client().clone(), session: Some(self.clone()) }
+        Kv { client: self.client().clone(), session: Some(self.clone()), is_single: false }
     }
 }
 
@@ -59,6 +66,7 @@ impl Session {
 pub struct Kv {
     client: Client,
     session: Option<Session>,
+    is_single: bool,
 }
 
 impl Kv {
@@ -68,7 +76,7 @@ impl Kv {
     /// long as the lease lasts. Each write still takes effect only once. Await [`Session::lost`]
     /// concurrently with the call.
     pub fn with_deadline(&self, deadline: Duration) -> Kv {
-        Kv { client: self.client.with_deadline(deadline), session: self.session.clone() }
+        Kv { client: self.client.with_deadline(deadline), session: self.session.clone(), is_single: self.is_single }
     }
 
     /// Reads one key, linearizably. Retried while the call's deadline allows.
@@ -206,7 +214,7 @@ impl Kv {
 
     /// Makes a write, with a number if it can get one. `request` builds it with that number, and
     /// `bound` is the session to which it binds a key. The outer error means that nothing was sent.
-    async fn write<Q: UnaryRequest>(
+    async fn write<Q: UnaryRequest + ReplySize>(
         &self,
         what: &'static str,
         bound: Option<SessionId>,
@@ -220,6 +228,16 @@ impl Kv {
         }
         let new_plan = || self.client.write(what, Safety::Once).about(bound.unwrap_or_default(), 0);
         let plan = new_plan();
+        if self.is_single
+            && let Some((id, plan)) = self.client.identify_write(plan, &request(None)).await?
+        {
+            match send(plan, Some(id)).await {
+                // The member that gave the revision was far behind, and nothing was written.
+                Err(Failure { error: Error::Refused { reason, .. }, repeated: false })
+                    if reason == "SEQUENCE_TOO_OLD" => {}
+                answer => return Ok(answer),
+            }
+        }
         let number = self.client.number_plain_write(&plan).await?;
         // On slow disks, opening a session can take most of the default deadline.
         let plan = if plan.is_firm { plan } else { new_plan() };

@@ -331,7 +331,7 @@ impl Session {
                 return Err(lost);
             }
             if let Some(sequence) = self.inner.numbers.lock().take() {
-                let id = v1::RequestId { session_id: self.id(), sequence };
+                let id = v1::RequestId { session_id: self.id(), sequence, write_id: 0 };
                 return Ok(WriteNumber { id, session: &self.inner, _permit: permit });
             }
             tokio::select! {

@@ -3,7 +3,8 @@
 //! A [`Client`] has two background tasks. The [`Renewer`](renewer) keeps all sessions alive on one
 //! stream, and a [`Lease`](lease) tracks how long each session is certainly alive. The other task
 //! closes dropped sessions and releases dropped claims ([`Cleanup`]). Both run on the `thread`,
-//! apart from the application's runtime. `writers` numbers plain writes.
+//! apart from the application's runtime. `writers` numbers plain writes, and `single_write`
+//! identifies a command's only write.
 
 mod cleanup;
 mod client;
@@ -17,6 +18,7 @@ mod opening;
 mod renewer;
 mod reserve;
 mod schedule;
+mod single_write;
 #[cfg(not(madsim))]
 mod thread;
 mod windows;
@@ -28,3 +30,4 @@ pub use handle::{Session, SessionOptions};
 pub(crate) use limit::HoldLimits;
 pub use loss::Loss;
 pub(crate) use opening::FirstClaims;
+pub(crate) use single_write::ReplySize;

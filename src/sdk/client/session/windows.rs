@@ -91,7 +91,7 @@ pub(crate) struct PlainNumber {
 
 impl PlainNumber {
     pub(super) fn new(window: Arc<Window>, sequence: u64, permit: OwnedSemaphorePermit) -> Self {
-        Self { id: v1::RequestId { session_id: window.lease.id, sequence }, window, _permit: permit }
+        Self { id: v1::RequestId { session_id: window.lease.id, sequence, write_id: 0 }, window, _permit: permit }
     }
 
     /// Turns the plan of a write that is sent once into that of one with this number.

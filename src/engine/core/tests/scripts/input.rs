@@ -11,7 +11,7 @@ use ringfence_core::query::{
 };
 use ringfence_core::{
     Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
-    RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which,
+    RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which, WriteId,
 };
 
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
@@ -23,12 +23,16 @@ pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let id = args.take_key("request").map(request_id).transpose()?;
     let by = args.take_key("by").map(caller).transpose()?;
     let connection = key_number(args, "over")?.unwrap_or(0);
-    let first = Request { id, by, connection, command: command(name, args)? };
+    let write_id = args.take_key("write").map(write_id).transpose()?;
+    let first = Request { id, write_id, by, connection, command: command(name, args)? };
     let count = key_number(args, "count")?.unwrap_or(1);
     let mut requests = vec![first; count as usize];
     for (at, request) in requests.iter_mut().enumerate() {
         if let Some(id) = &mut request.id {
             id.sequence += at as u64;
+        }
+        if let Some(id) = &mut request.write_id {
+            id.random += at as u64;
         }
         if let Command::OpenSession(session) = &mut request.command {
             session.id.0 += at as u64;
@@ -75,6 +79,12 @@ fn access_change(name: &str, args: &mut Words<'_>) -> Parsed<AccessChange> {
 fn request_id(text: &str) -> Parsed<RequestId> {
     let (session, sequence) = text.split_once('/').ok_or("a request is <session>/<sequence>")?;
     Ok(RequestId { session: SessionId(session.parse()?), sequence: sequence.parse()? })
+}
+
+/// Parses `<revision>/<random number>`.
+fn write_id(text: &str) -> Parsed<WriteId> {
+    let (revision, random) = text.split_once('/').ok_or("a write is <revision>/<random number>")?;
+    Ok(WriteId { revision: revision.parse()?, random: random.parse()? })
 }
 
 fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {

@@ -43,6 +43,10 @@ pub fn line(record: &Record) -> String {
             let result = if remembered.result.is_ok() { "a reply" } else { "a refusal" };
             format!("remembered: {result} to {} of session {}", remembered.sequence, remembered.session.0)
         }
+        Record::SingleWrite(write) => {
+            let result = if write.result.is_ok() { "a reply" } else { "a refusal" };
+            format!("single write: {result} to {}/{}", write.id.revision, write.id.random)
+        }
         Record::Permits(permits) => {
             format!("permits: {} of {}, with {} owners", permits.permits, text(&permits.name), permits.owners)
         }

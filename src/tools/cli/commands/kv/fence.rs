@@ -32,7 +32,7 @@ impl Fence {
     /// Commits a transaction that has no comparisons of its own. Fails unless all tokens hold.
     pub async fn commit(&self, context: &Context, txn: Txn) -> Result<TxnResult, Failure> {
         let txn = self.tokens.iter().fold(txn, |txn, (name, token)| txn.when_holds(name, *token));
-        match context.client.kv().txn(txn).await {
+        match context.client.kv_for_single_write().txn(txn).await {
             Ok(result) if result.succeeded => Ok(result),
             Ok(_) => Err(self.not_held()),
             Err(error) if self.has_enclosing && error.kind() == "FORBIDDEN" => Err(Failure::from(error)

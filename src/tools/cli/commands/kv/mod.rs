@@ -63,7 +63,7 @@ async fn put(context: &Context, args: PutArgs) -> Done {
         .with_flag(args.keep_session, PutOptions::keep_session);
     let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
     let result = match fence.is_empty() {
-        true => context.client.kv().put_with(key, value, options).await?,
+        true => context.client.kv_for_single_write().put_with(key, value, options).await?,
         false => match fence.apply(context, Op::put_with(key, value, options)).await? {
             OpResult::Put(result) => result,
             _ => return Err(odd_answer()),
@@ -119,7 +119,7 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
     let options = if args.prev { options.prev() } else { options };
     let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
     let deleted = match fence.is_empty() {
-        true => context.client.kv().delete_with(options).await.map_err(Failure::from),
+        true => context.client.kv_for_single_write().delete_with(options).await.map_err(Failure::from),
         false => match fence.apply(context, Op::delete_with(options)).await {
             Ok(OpResult::Delete(result)) => Ok(result),
             Ok(_) => Err(odd_answer()),
@@ -189,7 +189,7 @@ async fn txn(context: &Context, args: TxnArgs) -> Done {
     };
     let fence = Fence::new(context, None, args.fence).await?;
     let result = match fence.is_empty() {
-        true => context.client.kv().txn(txn.clone()).await?,
+        true => context.client.kv_for_single_write().txn(txn.clone()).await?,
         // The fence needs a transaction of its own, because a failed comparison runs `else`.
         false => match fence.apply(context, Op::txn(txn.clone())).await? {
             OpResult::Txn(result) => result,
