@@ -60,6 +60,9 @@ pub const LEVEL_KEPT_REPLIES: u32 = 6;
 /// The level that adds a write's [id without a session](crate::WriteId).
 pub const LEVEL_SINGLE_WRITES: u32 = 6;
 
+/// The level that [bounds](crate::limits::REPLY_BYTES_MAX) a transaction's whole reply.
+pub const LEVEL_WHOLE_REPLIES: u32 = 6;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.

@@ -40,6 +40,11 @@ pub const RANGE_ENTRIES_MAX: usize = 10_000;
 /// Maximum bytes of keys and values that one range read or history read returns. This keeps the
 /// answer under gRPC's customary message limit of 4 MiB.
 pub const RANGE_BYTES_MAX: usize = 3 << 20;
+/// Maximum bytes of a transaction's reply, from level 6 on: its puts' keys, and each returned entry
+/// with [`REPLY_ENTRY_BYTES`]. This leaves a message of 4 MiB room for the operations' own fields.
+pub const REPLY_BYTES_MAX: usize = 3840 << 10;
+/// The bytes that an entry's revisions and other fields may take in an encoded reply.
+pub const REPLY_ENTRY_BYTES: usize = 72;
 /// Maximum number of keys in one deletion. Bounds the time of one `apply`, and the size of one
 /// batch of watch events. With ten times as many keys, one `apply` would take longer than the
 /// heartbeat interval.

@@ -1220,9 +1220,19 @@ func (x *TxnRequest) GetRequestId() *RequestId {
 	return nil
 }
 
-// At most 4 MiB. If the responses together are larger, the transaction still takes effect. The
-// member first shortens its ranges, the last ones first, and sets `more` in them. Then it shortens
-// the `prev_kvs` of deletions, whose `deleted` keeps the full count.
+// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
+// with LIMIT_EXCEEDED before it writes. These limits apply:
+//
+// - A range returns at most 10000 entries.
+// - The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
+// - With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
+//
+// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
+// write, a range of several keys that is over these limits also ends early, and sets `more`.
+//
+// Below level 6, a transaction with a larger response still takes effect. The member shortens its
+// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
+// keeps the full count.
 type TxnResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`

@@ -63,6 +63,8 @@ pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
 /// Trims an oversized transaction response. First drops keys from its range results and sets their
 /// `more` flag, then drops the previous values from its deletion results. Returning an error isn't
 /// an option, because the transaction was already applied.
+///
+/// Only a reply from below level 6 can be too large. From then on the state refuses to write.
 pub fn fit_txn(answer: &mut v1::TxnResponse) {
     let mut excess = Excess::of(answer);
     last_first(&mut answer.responses, &mut |op| {
@@ -89,6 +91,8 @@ fn last_first(responses: &mut [v1::TxnOpResponse], each: &mut impl FnMut(&mut Op
 
 #[cfg(test)]
 mod tests {
+    use ringfence_core::limits::{REPLY_BYTES_MAX, REPLY_ENTRY_BYTES, TXN_NESTED_MAX};
+
     use super::*;
 
     fn keys(count: usize, value: usize) -> Vec<v1::KeyValue> {
@@ -147,6 +151,30 @@ mod tests {
     #[test]
     fn a_response_that_fits_is_unchanged() {
         assert_eq!(fitted(vec![range(10_000, 200), delete(1, 1 << 20)]), [(10_000, false), (1, false)]);
+    }
+
+    #[test]
+    fn the_largest_reply_of_level_6_is_never_trimmed() {
+        let widest = v1::KeyValue {
+            key: vec![0; 64 << 10].into(),
+            value: vec![0; 3 << 20].into(),
+            create_revision: u64::MAX,
+            mod_revision: u64::MAX,
+            version: u64::MAX,
+            session_id: u64::MAX,
+            modified_wall_ms: u64::MAX,
+            claim: true,
+        };
+        let bytes = widest.key.len() + widest.value.len();
+        let mut range = v1::RangeResponse { kvs: vec![widest], ..Default::default() };
+        let listed = range.encoded_len();
+        assert!(listed - bytes <= REPLY_ENTRY_BYTES);
+
+        (range.count, range.more) = (u64::MAX, true);
+        let responses = vec![v1::TxnOpResponse { op: Some(Op::Range(range)) }];
+        let op_bytes = v1::TxnResponse { responses, succeeded: true, header: None }.encoded_len() - listed;
+        let header_bytes = 64;
+        assert!(REPLY_BYTES_MAX + TXN_NESTED_MAX * op_bytes + header_bytes <= ANSWER_BYTES_MAX);
     }
 
     #[test]

@@ -5,13 +5,13 @@
 //! with a write, are [whole](ringfence_core::query::Range::whole). Other lists are paged.
 
 use ringfence_core::{
-    Op, Refusal, Span, Txn, TxnReply, levels::LEVEL_KEPT_REPLIES, limits::RANGE_ENTRIES_MAX, query::Select,
+    Op, Refusal, Span, Txn, TxnReply, levels::LEVEL_WHOLE_REPLIES, limits::RANGE_ENTRIES_MAX, query::Select,
 };
 use ringfence_service::{Service, ServiceError, Underway, writes::Identified};
 
 /// The flag is part of the hash by which the state recognizes a retry. Members that support only
 /// lower levels don't set it, so no member does while a retry may reach one of those.
-const LEVEL_WHOLE: u32 = LEVEL_KEPT_REPLIES;
+const LEVEL_WHOLE: u32 = LEVEL_WHOLE_REPLIES;
 
 /// Proposes a transaction that [`crate::convert_request::txn`] has converted.
 pub async fn write(

@@ -5,10 +5,12 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    raw::{prefix, put, refusal},
+    raw::{acquire, bytes, delete, prefix, put, refusal},
     wait::until,
 };
-use ringfence_proto::v1::{RequestId, TxnOp, TxnRequest, txn_op};
+use ringfence_proto::v1::{
+    DeleteRequest, LockAcquireRequest, LockMode, RequestId, TxnOp, TxnRequest, txn_op, txn_op_response,
+};
 use ringfence_raft::{DataPlace, MemoryDisk};
 use ringfence_server::{Server, config::Settings};
 
@@ -90,6 +92,43 @@ async fn a_list_without_a_limit_means_all_keys_in_a_transaction_that_writes() {
 }
 
 #[tokio::test]
+async fn many_small_entries_are_delivered_or_refused_before_the_write() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
+    add_jobs(&client, 10_000, 1).await;
+    let lists = |count| (0..count).map(|_| Op::get_with(jobs())).fold(Txn::new(), Txn::then);
+    let clear = || Op::delete_with(DeleteOptions::prefix("jobs/").prev());
+    // Their keys and values take less than 3 MiB, and their other fields more.
+    is_refused(&client, lists(20).then(clear())).await;
+    assert_eq!(jobs_left(&client).await, 10_000);
+
+    // The client would repeat a slow call, and this answer is too large to be kept for that.
+    let mut ops = vec![txn_op::Op::Range(prefix("jobs/")); 3];
+    ops.push(txn_op::Op::Delete(DeleteRequest { prefix: true, prev_kv: true, ..delete("jobs/") }));
+    let then = ops.into_iter().map(|op| TxnOp { op: Some(op) }).collect();
+    let answer = cluster.raw(1).kv.txn(TxnRequest { then, ..Default::default() }).await.unwrap().into_inner();
+    let delivered = answer.responses.iter().map(|response| match &response.op {
+        Some(txn_op_response::Op::Range(range)) => range.kvs.len(),
+        Some(txn_op_response::Op::Delete(deletion)) => deletion.prev_kvs.len(),
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(Vec::from_iter(delivered), [10_000; 4]);
+}
+
+#[tokio::test]
+async fn the_keys_of_puts_count_towards_the_answer() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
+    add_jobs(&client, 3, 1_000_000).await;
+    let puts =
+        |first| (first..first + 128).map(|number| Op::put(format!("{number:4000}"), "")).fold(Txn::new(), Txn::then);
+    let long_keys = || [0, 128, 256].map(puts).map(Op::txn).into_iter().fold(Txn::new(), Txn::then);
+    is_refused(&client, long_keys().then(Op::get_with(jobs()))).await;
+    is_refused(&client, long_keys().then(Op::delete_with(DeleteOptions::prefix("jobs/").prev()))).await;
+    assert_eq!(client.kv().get_with(GetOptions::prefix("").count_only()).await.unwrap().count, 3);
+}
+
+#[tokio::test]
 async fn a_retry_gets_its_first_answer_after_the_level_has_risen() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
     let (node, disk) = (cluster.node(1), MemoryDisk::new());
@@ -101,7 +140,11 @@ async fn a_retry_gets_its_first_answer_after_the_level_has_risen() {
     let session_id = until("a session", async || cluster.raw(1).open(600_000).await).await;
     let request = |value| {
         let then = [txn_op::Op::Range(prefix("a")), txn_op::Op::Put(put("a", value))].map(|op| TxnOp { op: Some(op) });
-        TxnRequest { then: then.into(), request_id: Some(RequestId { session_id, sequence: 1, write_id: 0 }), ..Default::default() }
+        TxnRequest {
+            then: then.into(),
+            request_id: Some(RequestId { session_id, sequence: 1, write_id: 0 }),
+            ..Default::default()
+        }
     };
     let first = cluster.raw(1).kv.txn(request("1")).await.unwrap().into_inner();
     server.stop().await;

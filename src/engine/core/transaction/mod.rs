@@ -131,7 +131,7 @@ impl Step<'_> {
             self.state.sequential = plan.sequential;
             self.digest.tag(TAG_SEQUENTIAL).number(plan.sequential);
         }
-        let mut budget = Budget(plan.range_bytes_max);
+        let mut budget = plan.budget;
         let mut draft = self.draft();
         let mut results = Vec::with_capacity(plan.ops.len());
         // Collect the queues that claims leave or join, so that each queue is settled only once,
@@ -199,7 +199,7 @@ impl Query for ReadTxn {
     fn answer(&self, state: &State) -> Result<TxnReply, Refusal> {
         check_txn(&self.0, state.level, true)?;
         let choice = Choice::of(state, &self.0)?;
-        let mut budget = Budget(RANGE_BYTES_MAX);
+        let mut budget = Budget::of(RANGE_BYTES_MAX);
         let mut results = Vec::with_capacity(choice.ops.len());
         for op in &choice.ops {
             if let Op::Range(range) = op {

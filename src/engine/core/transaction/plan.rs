@@ -9,11 +9,13 @@ use crate::claims::keys::split_claim_key;
 use crate::command::{Delete, Op, Put, PutClaim, PutEnd, SessionId, SetEnd, Span};
 use crate::keyspace::span::{Interval, IntervalSet};
 use crate::keyspace::{PackedVersion, name as readable};
+use crate::levels::LEVEL_WHOLE_REPLIES;
 use crate::limits::{
-    self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, SESSION_KEYS_MAX, TXN_OPS_MAX,
+    self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, REPLY_BYTES_MAX,
+    REPLY_ENTRY_BYTES, SESSION_KEYS_MAX, TXN_OPS_MAX,
 };
 use crate::query::{Range, Select};
-use crate::reads::range::check_sortable;
+use crate::reads::range::{Budget, check_sortable};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::tree::path::ROOT_KEY;
@@ -24,8 +26,8 @@ pub(super) struct Plan<'a> {
     pub ops: Vec<Planned<'a>>,
     /// The sequential counter after the operations.
     pub sequential: u64,
-    /// The number of bytes in the reply that remain available for range reads.
-    pub range_bytes_max: usize,
+    /// The room in the reply that remains available for range reads.
+    pub budget: Budget,
 }
 
 #[derive(Debug)]
@@ -66,6 +68,8 @@ struct Planning<'s, 'a, I> {
     joined: BTreeSet<Bytes>,
     /// Bytes of the previous versions that the reply will hold.
     prev_bytes: u64,
+    /// The number of those versions.
+    prev_count: usize,
 }
 
 impl<'a> Plan<'a> {
@@ -80,6 +84,7 @@ impl<'a> Plan<'a> {
             deleted_spans: IntervalSet::default(),
             joined: BTreeSet::new(),
             prev_bytes: 0,
+            prev_count: 0,
         };
         // Limit the number of range reads, because each read may visit every key.
         let is_wide = |op: &&Op| matches!(op, Op::Range(range) if !matches!(range.select, Select::Span(Span::Key(_))));
@@ -107,9 +112,8 @@ impl<'a> Plan<'a> {
                 ops.iter().filter_map(|op| if let Planned::Delete { keys, .. } = op { Some(keys) } else { None });
             state.refuse_orphans(deleted.flatten())?;
         }
-        let prev_bytes = usize::try_from(planning.prev_bytes).unwrap_or(usize::MAX);
-        check_limit("bytes of previous versions", prev_bytes, RANGE_BYTES_MAX)?;
-        Ok(Plan { ops, sequential: planning.sequential, range_bytes_max: RANGE_BYTES_MAX - prev_bytes })
+        let budget = planning.budget(&ops)?;
+        Ok(Plan { ops, sequential: planning.sequential, budget })
     }
 }
 
@@ -130,19 +134,20 @@ impl Plan<'_> {
         let put: Vec<usize> = put.map(|put| put.key.len() + put.value().len()).collect();
         let (mut bytes, mut entries) = (0, 0);
         for range in ranges() {
-            if range.limit.saturating_mul(largest) <= self.range_bytes_max {
+            if range.limit.saturating_mul(largest) <= self.budget.bytes {
                 bytes += range.limit * largest;
+                entries += range.limit;
                 continue;
             }
             let Select::Span(span) = &range.select else { return true };
             let found = state.keyspace.scan(&span.into()).take(RANGE_ENTRIES_MAX + 1);
             let sizes = found.map(PackedVersion::size).chain(put.iter().copied());
             sizes.for_each(|size| (bytes, entries) = (bytes + size, entries + 1));
-            if bytes > self.range_bytes_max || entries > RANGE_ENTRIES_MAX {
+            if bytes > self.budget.bytes || entries > RANGE_ENTRIES_MAX {
                 return true;
             }
         }
-        bytes > self.range_bytes_max
+        !self.budget.holds(entries, bytes)
     }
 }
 
@@ -189,7 +194,7 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
             Some(before) => {
                 check_claim_before(put, session, before)?;
                 self.count_binding(before.session(), -1);
-                self.prev_bytes += if put.prev { before.size() as u64 } else { 0 };
+                self.count_prev(put.prev, before);
             }
             None if joins => self.join(put)?,
             None => {}
@@ -241,11 +246,32 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
                 self.deleted += 1;
                 check_limit("deleted keys", self.deleted, DELETE_KEYS_MAX)?;
                 self.count_binding(before.session(), -1);
-                self.prev_bytes += if delete.prev { before.size() as u64 } else { 0 };
+                self.count_prev(delete.prev, before);
                 keys.push(before.own_key());
             }
         }
         Ok(keys)
+    }
+
+    fn count_prev(&mut self, is_wanted: bool, before: &PackedVersion) {
+        if is_wanted {
+            self.prev_bytes += before.size() as u64;
+            self.prev_count += 1;
+        }
+    }
+
+    /// Returns the room that the writes' own results leave in the reply.
+    fn budget(&self, ops: &[Planned<'_>]) -> Result<Budget, Refusal> {
+        let prev_bytes = usize::try_from(self.prev_bytes).unwrap_or(usize::MAX);
+        check_limit("bytes of previous versions", prev_bytes, RANGE_BYTES_MAX)?;
+        let mut budget = Budget::of(RANGE_BYTES_MAX - prev_bytes);
+        if self.state.level >= LEVEL_WHOLE_REPLIES {
+            let keys: usize = ops.iter().map(|op| if let Planned::Put(put) = op { put.key.len() } else { 0 }).sum();
+            let bytes = keys + prev_bytes + self.prev_count * REPLY_ENTRY_BYTES;
+            check_limit("reply bytes", bytes, REPLY_BYTES_MAX)?;
+            budget.reply_bytes = REPLY_BYTES_MAX - bytes;
+        }
+        Ok(budget)
     }
 
     fn count_binding(&mut self, session: Option<SessionId>, change: i64) {

@@ -1,6 +1,7 @@
 //! Range reads, which return the keys in an interval or the children of a path, at the newest or an
 //! earlier revision.
 
+mod budget;
 mod sorted;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use crate::limits::{RANGE_BYTES_MAX, RANGE_ENTRIES_MAX};
 use crate::query::{Filter, LargerThan, Page, Query, Range, RangeAnswer, Select, Sort, WholeRange};
 use crate::refusal::Refusal;
 use crate::state::State;
+pub(crate) use budget::Budget;
 pub(crate) use sorted::check_sortable;
 
 /// How a descending range orders entries with equal sort values.
@@ -28,18 +30,6 @@ enum Ties {
     Ascending,
     /// Ties are in descending key order.
     Descending,
-}
-
-/// The number of bytes that may still be added to an answer. The initial budget is large enough for
-/// any single entry.
-#[derive(Debug)]
-pub(crate) struct Budget(pub usize);
-
-impl Budget {
-    /// A budget without a limit.
-    fn unbounded() -> Self {
-        Self(usize::MAX)
-    }
 }
 
 /// Returns the feature level whose limit on key length applies to queries. At level 3, queries use
@@ -54,7 +44,7 @@ impl Query for Range {
 
     fn answer(&self, state: &State) -> Result<RangeAnswer, Refusal> {
         self.check(query_level(state))?;
-        fill(state, self, true, &mut Budget(RANGE_BYTES_MAX), Ties::Ascending)
+        fill(state, self, true, &mut Budget::of(RANGE_BYTES_MAX), Ties::Ascending)
     }
 }
 
@@ -78,7 +68,7 @@ impl Query for Page {
                 "a paged read must be sorted by key, and can't ask for the whole range".to_owned(),
             ));
         }
-        fill(state, &self.range, false, &mut Budget(self.bytes_max.min(RANGE_BYTES_MAX)), Ties::Ascending)
+        fill(state, &self.range, false, &mut Budget::of(self.bytes_max.min(RANGE_BYTES_MAX)), Ties::Ascending)
     }
 }
 
@@ -136,7 +126,7 @@ pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budg
 /// answer.
 fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: Ties) -> Result<RangeAnswer, Refusal> {
     let keyspace = &state.keyspace;
-    let is_bounded = range.whole && budget.0 != Budget::unbounded().0;
+    let is_bounded = range.whole && budget.is_bounded();
     let limit = if is_bounded { range.limit.min(RANGE_ENTRIES_MAX) } else { range.limit };
     let mut builder = AnswerBuilder { range, limit, budget, counts, ties, answer: RangeAnswer::default() };
     match revision(keyspace, range.revision)? {
@@ -147,11 +137,11 @@ fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: T
     }
     let answer = builder.answer;
     if is_bounded && answer.more && answer.keys.len() < range.limit {
-        let (what, limit) = match answer.keys.len() {
-            RANGE_ENTRIES_MAX => ("range entries", RANGE_ENTRIES_MAX),
-            _ => ("range bytes", RANGE_BYTES_MAX),
-        };
-        return Err(Refusal::LimitExceeded { what: what.to_owned(), limit: limit as u64, actual: limit as u64 + 1 });
+        let limit = RANGE_ENTRIES_MAX as u64;
+        return Err(match answer.keys.len() {
+            RANGE_ENTRIES_MAX => Refusal::LimitExceeded { what: "range entries".to_owned(), limit, actual: limit + 1 },
+            _ => budget.refusal(),
+        });
     }
     Ok(answer)
 }
@@ -301,12 +291,12 @@ impl AnswerBuilder<'_> {
         }
         let bytes = if range.keys_only { key.len() } else { size() };
         // A page always accepts its first entry, however large, so that paging makes progress.
-        let fits = bytes <= budget.0 || (!*counts && answer.keys.is_empty());
+        let fits = budget.holds(1, bytes) || (!*counts && answer.keys.is_empty());
         if answer.keys.len() == *limit || !fits {
             answer.more = true;
             return if *counts { ControlFlow::Continue(false) } else { ControlFlow::Break(()) };
         }
-        budget.0 = budget.0.saturating_sub(bytes);
+        budget.spend(bytes);
         ControlFlow::Continue(true)
     }
 }
