@@ -797,9 +797,11 @@ type AccessPutUserRequest struct {
 	// change only the password.
 	PresentPassword *string `protobuf:"bytes,8,opt,name=present_password,json=presentPassword,proto3,oneof" json:"present_password,omitempty"`
 	// With `password` alone: the present password and its tokens stay valid beside the new one. Fails
-	// if the user has two other passwords. It needs feature level 6, and older members ignore it.
+	// if the user has two other passwords, or only this one. It needs feature level 6, and older
+	// members ignore it.
 	KeepOldPassword bool `protobuf:"varint,9,opt,name=keep_old_password,json=keepOldPassword,proto3" json:"keep_old_password,omitempty"`
-	// Alone: ends the password that `keep_old_password` has kept, and its tokens. It needs level 6.
+	// Alone: ends the password that `keep_old_password` has kept, and its tokens. Fails if there is
+	// none. It needs level 6.
 	RetireOldPassword bool `protobuf:"varint,10,opt,name=retire_old_password,json=retireOldPassword,proto3" json:"retire_old_password,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache

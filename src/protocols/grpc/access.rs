@@ -55,9 +55,7 @@ impl Frontend {
             (Some(password), true, false) if !changes_more => {
                 self.changed(self.service.add_password(name, password).await)
             }
-            (None, false, true) if !changes_more => {
-                self.change(|_| Ok(AccessChange::RetirePassword(name.clone()))).await
-            }
+            (None, false, true) if !changes_more => self.change(|access| retirement(access, &name)).await,
             _ => {
                 Err(invalid("keep_old_password goes only with password, and retire_old_password with no other change"))
             }
@@ -212,4 +210,13 @@ fn role_to(role: &Role) -> v1::AccessRole {
         v1::AccessRule { key, range_end, prefix, rights }
     };
     v1::AccessRole { name: role.name.clone(), rules: role.rules.iter().map(rule).collect() }
+}
+
+/// Returns the change that ends a user's old password. Refuses it if the user has none, because the
+/// caller would take a password that still counts for retired.
+fn retirement(access: &AccessAnswer, name: &String) -> Result<AccessChange, Refusal> {
+    if access.users.iter().any(|user| user.name == *name) && access.with_old_password.binary_search(name).is_err() {
+        return Err(Refusal::InvalidArgument(format!("{name} has no old password, so nothing was retired")));
+    }
+    Ok(AccessChange::RetirePassword(name.clone()))
 }

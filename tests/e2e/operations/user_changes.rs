@@ -38,6 +38,10 @@ async fn both_passwords_count_until_the_old_one_is_retired() {
     let earlier = logged_in(&cluster, Duration::ZERO).await;
     assert!(!cron_job(&cluster, &new).await);
 
+    // Neither step would change anything, and the operator would take the password for replaced.
+    admin.fails(1, &["user", "password", "app", "--keep-old", "--password-file", &old]).await;
+    admin.fails(1, &["user", "password", "app", "--retire-old"]).await;
+
     // A script may repeat the step.
     for _ in 0..2 {
         admin.text(&["user", "password", "app", "--keep-old", "--password-file", &new]).await;

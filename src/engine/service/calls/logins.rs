@@ -66,11 +66,18 @@ impl Service {
 
     /// Gives a user a new password, and keeps the present one valid until it is retired. Returns
     /// the rules' revision. A repeat of this call changes nothing.
+    ///
+    /// # Errors
+    /// A refusal if this is the user's only password already, or if the user has two others.
     pub async fn add_password(&self, user: String, password: String) -> Result<u64> {
         self.member().catch_up().await?;
         self.administer().await?;
         let present = self.member().replica.read(&UserNamed(user.clone()))?;
         if self.identities().logins.open(&present, password.clone()).await?.is_some() {
+            if self.member().replica.read(&PasswordsOf(&user))?.len() == 1 {
+                let why = format!("this is already the only password of {user}, so nothing was added");
+                return Err(Refusal::InvalidArgument(why).into());
+            }
             return Ok(self.member().replica.rules().rules);
         }
         let password = self.password_record(password).await?;

@@ -209,7 +209,7 @@ impl Access {
     ///
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` if the user has
-    /// two other passwords.
+    /// two other passwords, or only this one.
     pub async fn add_password(&self, name: &str, password: &str) -> Result<()> {
         self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
         let password = Some(password.to_owned());
@@ -220,7 +220,8 @@ impl Access {
     /// Ends the password that [`Access::add_password`] has kept, and its tokens.
     ///
     /// # Errors
-    /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`.
+    /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` if the user has
+    /// no old password.
     pub async fn retire_old_password(&self, name: &str) -> Result<()> {
         self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
         let request = v1::AccessPutUserRequest { retire_old_password: true, ..existing_user(name) };
