@@ -142,6 +142,17 @@ func TestAPanicEndsOnlyTheTermUnlessTheProgramDecidesOtherwise(t *testing.T) {
 	}, long, once, ringfence.WithStatus(&status))
 }
 
+func TestHoldersFailsIfSomeDontFitInTheAnswer(t *testing.T) {
+	ctx, client := t.Context(), ringfencetest.Start(t).Client()
+	note := ringfence.WithValue(strings.Repeat("x", 64<<10))
+	for range 70 {
+		defer must(client.Lock(ctx, "shared", long, ringfence.WithShared(), note)).Release()
+	}
+	_, err := client.Holders(ctx, "shared")
+	var refused *ringfence.RefusedError
+	equal(t, errors.As(err, &refused) && refused.Metadata["actual"] == "70", true)
+}
+
 func TestAbandonedProclamationsKeepTheirOrder(t *testing.T) {
 	ctx, server := t.Context(), ringfencetest.Start(t)
 	client := server.Client()

@@ -23,13 +23,21 @@ type Holder struct {
 	Since time.Time
 }
 
-// Holders returns the holders of a lock, oldest first and 1000 at most. A free lock has none.
+// Holders returns the holders of a lock, oldest first. A free lock has none. If they don't fit in
+// one answer, which holds at most 1000, it returns a [RefusedError] with the reason LIMIT_EXCEEDED.
 func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 	ctx, cancel := c.request(ctx)
 	defer cancel()
 	var reply pb.LockDescribeResponse
 	if err := c.call(ctx, pb.Lock_Describe_FullMethodName, &pb.LockDescribeRequest{Name: []byte(name)}, &reply); err != nil {
 		return nil, err
+	}
+	if listed := uint64(len(reply.Owners)); listed < reply.OwnerCount {
+		return nil, &RefusedError{
+			Reason:   "LIMIT_EXCEEDED",
+			Message:  fmt.Sprintf("the lock has %d holders, and an answer has room for only %d", reply.OwnerCount, listed),
+			Metadata: map[string]string{"limit": fmt.Sprint(listed), "actual": fmt.Sprint(reply.OwnerCount)},
+		}
 	}
 	var holders []Holder
 	for _, owner := range reply.Owners {

@@ -109,7 +109,7 @@ export class Client {
     return decorator(name, (name, work) => this.withLock(name, options, work));
   }
 
-  /** Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free. */
+  /** Returns the holders of a lock, oldest first. Empty if it is free. Fails above 1000. */
   async holders(name: Data): Promise<Holder[]> {
     const holders = await call<Holder[]>("holders", { on: this.on, name });
     return holders.map((holder) => ({ ...holder, since: new Date(holder.since) }));

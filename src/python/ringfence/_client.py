@@ -211,7 +211,7 @@ class Client(BaseClient):
         return Election(self._target, name)
 
     def holders(self, name: Data) -> list[Holder]:
-        """Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free."""
+        """Returns the holders of a lock, oldest first. Empty if it is free. Fails above 1000."""
         return [to_holder(fields) for fields in wait("holders", on=self._target(), name=name)]
 
     @overload

@@ -6,7 +6,7 @@ use crate::{arguments::Arguments, connection::Connection, failure::Result, value
 
 pub async fn list(mut arguments: Arguments) -> Result<Value> {
     let client = arguments.target()?.require::<Connection>()?.client()?;
-    let owners = client.locks().describe(arguments.nonempty("name")?, 0).await?.owners;
+    let owners = client.locks().owners(arguments.nonempty("name")?).await?;
     Ok(Value::List(owners.into_iter().map(describe).collect()))
 }
 
@@ -29,7 +29,7 @@ pub async fn revoke(mut arguments: Arguments) -> Result<Value> {
     // Run the releases in a separate task, so that they always finish. The caller may itself hold
     // the lock, and losing the lock may interrupt the caller and cancel this call.
     let revoked = tokio::spawn(async move {
-        let mut tokens: Vec<_> = locks.describe(&name, 0).await?.owners.iter().map(|claim| claim.token).collect();
+        let mut tokens: Vec<_> = locks.owners(&name).await?.iter().map(|claim| claim.token).collect();
         tokens.retain(|owner| token.is_none_or(|token| token == *owner));
         for token in &tokens {
             match locks.force_release(&name, *token).await {

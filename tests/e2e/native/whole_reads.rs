@@ -1,4 +1,4 @@
-//! A transaction delivers all keys that it reads, or says which are missing.
+//! A transaction or a list of holders delivers all that it reads, or says which are missing.
 
 use ringfence_client::{Client, Compare, DeleteOptions, GetOptions, Op, OpResult, RangeResult, Txn};
 use ringfence_cluster::Cluster;
@@ -158,4 +158,23 @@ async fn a_retry_gets_its_first_answer_after_the_level_has_risen() {
     assert_eq!(refusal(node.kv.txn(request("2")).await).1, "SEQUENCE_REUSED");
     assert_eq!(node.versions("a").await.unwrap().len(), 1);
     server.stop().await;
+}
+
+#[tokio::test]
+async fn a_list_of_holders_is_whole_or_fails() {
+    let (cluster, client) = TestCluster::with_client(1).await;
+    let session = cluster.raw(1).open(3_600_000).await.unwrap();
+    let raw = cluster.raw(1);
+    let hold = async |number: usize| {
+        let suffix = bytes(&number.to_string());
+        let request = LockAcquireRequest { suffix, mode: LockMode::Shared.into(), ..acquire("l", session) };
+        raw.clone().lock.acquire(request).await.unwrap();
+    };
+    for first in (0..1000).step_by(50) {
+        futures::future::join_all((first..first + 50).map(&hold)).await;
+    }
+    assert_eq!(client.locks().owners("l").await.unwrap().len(), 1000);
+    hold(1000).await;
+    let error = client.locks().owners("l").await.map(drop).unwrap_err();
+    assert!(error.to_string().contains("1001 holders"), "{error}");
 }

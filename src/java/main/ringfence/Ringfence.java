@@ -86,11 +86,23 @@ public final class Ringfence implements AutoCloseable {
     return new LockRequest(this, claim, TTL, HoldLimits.NONE);
   }
 
-  /** Returns the holders of a lock, oldest first and 1000 at most. A free lock has none. */
+  /**
+   * Returns the holders of a lock, oldest first. A free lock has none.
+   *
+   * @throws RingfenceException with the reason {@code LIMIT_EXCEEDED} if they don't fit in one
+   *     answer, which holds at most 1000
+   */
   public List<Holder> holders(String name) throws InterruptedException {
     var request = LockDescribeRequest.newBuilder().setName(Kv.bytes(name, "name")).build();
-    var owners = calls.call(calls.request(), Rpc.DESCRIBE, request).getOwnersList();
-    return owners.stream().map(Holder::of).toList();
+    var reply = calls.call(calls.request(), Rpc.DESCRIBE, request);
+    if (reply.getOwnersCount() < reply.getOwnerCount()) {
+      String message =
+          "the lock has %d holders, and an answer has room for only %d"
+              .formatted(reply.getOwnerCount(), reply.getOwnersCount());
+      throw new RingfenceException(
+          RingfenceException.Kind.REFUSED, "LIMIT_EXCEEDED", message, null);
+    }
+    return reply.getOwnersList().stream().map(Holder::of).toList();
   }
 
   /** Returns the election of this name. Elections and locks share their names. */

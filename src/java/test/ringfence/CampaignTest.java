@@ -287,6 +287,18 @@ class CampaignTest {
   }
 
   @Test
+  void holdersFailsIfSomeDontFitInTheAnswer(Ringfence client) throws Exception {
+    var request = client.lock("shared").withTtl(LONG).shared().withValue("x".repeat(64 << 10));
+    var held = new ArrayList<Lock>();
+    for (int number = 0; number < 70; number++) {
+      held.add(request.acquire());
+    }
+    var error = assertThrows(RingfenceException.class, () -> client.holders("shared"));
+    assertEquals("LIMIT_EXCEEDED", error.reason());
+    held.forEach(Lock::close);
+  }
+
+  @Test
   void interruptedProclamationsKeepTheirOrder(Ringfence client) throws Exception {
     try (Lock term = client.lock("boss").withTtl(LONG).acquire()) {
       for (int number = 0; number < 20; number++) {

@@ -48,13 +48,21 @@ impl Locks {
         })
     }
 
-    /// The lock's owners, oldest first, at most 1000. The list is empty if the lock is free.
+    /// The lock's owners, oldest first. The list is empty if the lock is free.
     /// [`Claim::session_owner`] names an owner's program, process and host.
     ///
     /// # Errors
-    /// The errors of any read.
+    /// The errors of any read. The refusal `LIMIT_EXCEEDED` if the owners don't fit in one answer,
+    /// which holds at most 1000. [`Locks::describe`] returns the first ones, and their number.
     pub async fn owners(&self, name: impl AsRef<[u8]>) -> Result<Vec<Claim>> {
-        Ok(self.describe(name, 0).await?.owners)
+        let LockDescription { owners, owning, .. } = self.describe(name, 0).await?;
+        let listed = owners.len() as u64;
+        if listed >= owning {
+            return Ok(owners);
+        }
+        let message = format!("the lock has {owning} holders, and an answer has room for only {listed}");
+        let metadata = [("limit".to_owned(), listed.to_string()), ("actual".to_owned(), owning.to_string())].into();
+        Err(Error::Refused { reason: "LIMIT_EXCEEDED".to_owned(), message, metadata })
     }
 
     /// Lists, in order, the names that begin with `prefix` and have claims. The list starts after

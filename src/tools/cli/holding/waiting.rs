@@ -252,7 +252,7 @@ impl Wait<'_> {
             if outer.is_empty() {
                 continue;
             }
-            let owners = self.context.client.locks().owners(name).await.ok()?;
+            let owners = self.context.client.locks().describe(name, 0).await.ok()?.owners;
             let Some(outer) = owners.iter().find(|owner| outer.contains(&(session_hex(owner.session), owner.token)))
             else {
                 continue;
