@@ -76,10 +76,14 @@ impl maintenance_server::Maintenance for Maintenance {
             service.administer().await.map_err(status)?;
         }
         let mut alarms = self.alarm(&asked)?;
-        if asked.action() == AlarmAction::Get && matches!(asked.alarm(), AlarmType::None | AlarmType::Corrupt) {
+        if asked.action() != AlarmAction::Activate && matches!(asked.alarm(), AlarmType::None | AlarmType::Corrupt) {
             let statuses = self.frontend.members.statuses().await;
-            let corrupt = statuses.iter().filter(|status| differs(status));
-            alarms.extend(corrupt.map(|it| pb::AlarmMember { member_id: id_of(it), alarm: AlarmType::Corrupt.into() }));
+            let corrupt = statuses.iter().filter(|status| differs(status)).map(id_of);
+            if asked.action() == AlarmAction::Get {
+                alarms.extend(corrupt.map(|member_id| pb::AlarmMember { member_id, alarm: AlarmType::Corrupt.into() }));
+            } else {
+                disarm(corrupt, asked.member_id)?;
+            }
         }
         Ok(Response::new(pb::AlarmResponse { header: header(service.header(0)), alarms }))
     }
@@ -162,5 +166,22 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Reply<pb::DowngradeResponse> {
         self.frontend.service(&request)?;
         Err(unserved("members are downgraded one by one, as long as the cluster's feature level allows it"))
+    }
+}
+
+/// Refuses to disarm the alarm of a member whose data differs. The id 0 stands for any member.
+fn disarm(mut corrupt: impl Iterator<Item = u64>, member_id: u64) -> Result<(), Status> {
+    let Some(id) = corrupt.find(|id| [0, *id].contains(&member_id)) else { return Ok(()) };
+    let why = format!("member {id} stays stopped until its data is replaced, so its alarm can't be disarmed");
+    Err(own(Code::FailedPrecondition, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_alarm_that_is_not_raised_counts_as_disarmed() {
+        assert_eq!([0, 1, 2].map(|id| disarm([2].into_iter(), id).is_ok()), [false, true, false]);
     }
 }
