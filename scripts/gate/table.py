@@ -205,6 +205,8 @@ STEPS = [
         real("fresh-torture", "search", 'torture "$(fresh_seed)"'),
 
         measure("bench", "--last-release --quick --peers none --workloads put:1"),
+        real("measure/interfaces", "measure", "unoptimised scripts/bench --interfaces --quick",
+             "build-programs install-redis"),
         measure("latency", "20"),
         measure("doors", "1 grpc"),
         measure("failover", "1 --brief"),

@@ -6,6 +6,7 @@
 | `parts` | Runs the parts, and saves their `results` |
 | `same_client`, `java_client`, `distance`, `curves`, `failover`, `storm`, `repeats` | Measure one part each |
 | `last_release` | Compares with the last release |
+| `interfaces` | Times each language and protocol, through the programs of `drivers` |
 | `turns` | Alternates between the sides of a comparison |
 | `measuring` | Runs one workload, and observes the servers |
 | `spread` | Sums up rounds, and tells a win from a tie |
