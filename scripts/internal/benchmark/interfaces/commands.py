@@ -13,9 +13,9 @@ from workshop import Workshop, need
 DRIVERS = Path(__file__).resolve().parents[1] / "drivers"
 WORK = builds.WORK.parent / "interfaces"
 PACKAGES = builds.WORK.parent / "packages/dist"
-# etcd3's generated code needs a protobuf before 3.21, and its lock a tenacity before 8.
+# etcd3's generated code needs a protobuf before 3.21, and its lock a tenacity before 7.
 PYTHON_PEERS = (
-    "etcd3==0.12.0 grpcio==1.85.1 protobuf==3.20.3 tenacity==7.0.0 "
+    "etcd3==0.12.0 grpcio==1.85.1 protobuf==3.20.3 tenacity==6.3.1 "
     "redis==8.1.0 python-redis-lock==4.0.1"
 )
 NODE_PEERS = "etcd3@1.1.2 @grpc/grpc-js@1.14.7"

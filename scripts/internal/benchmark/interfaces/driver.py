@@ -27,8 +27,8 @@ from .catalogue import Row
 
 # A turn that takes this much longer than planned has hung.
 OVERRUN_S_MAX = 60
-# Even a lone waiter needs a few round trips to join the queue.
-SETTLE_MS_MIN = 10
+# etcd serves a watch that begins in the past only every 100 ms, and its waiters use such watches.
+SETTLE_MS_MIN = 120
 NUMBERS = itertools.count()
 
 
