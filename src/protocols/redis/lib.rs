@@ -25,7 +25,7 @@
 //! | `value`, `changes`, `overlay`, `budget`, `commands`, `sandbox`, `job` | run one job |
 //! | `upkeep`, `batch`, `draft` | turn jobs into a transaction |
 //! | `executor`, `failure` | make jobs take effect |
-//! | `scripts`, `subscribers`, `sentinel`, `shared` | hold the state that connections share |
+//! | `scripts`, `subscribers`, `waiters`, `sentinel`, `shared` | hold what connections share |
 //! | `socket`, `connection` | serve one connection |
 
 mod batch;
@@ -54,6 +54,7 @@ mod subscribers;
 mod tests;
 mod upkeep;
 mod value;
+mod waiters;
 
 pub use connection::serve;
 pub use shared::{Settings, Shared};

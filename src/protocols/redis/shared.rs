@@ -12,7 +12,7 @@ use ringfence_replica::Replica;
 use ringfence_service::members::Members;
 use tokio::time::Instant;
 
-use crate::{executor::Executor, scripts::Scripts, sentinel::Sentinel};
+use crate::{executor::Executor, scripts::Scripts, sentinel::Sentinel, waiters::Lines};
 
 /// The configuration keys that begin with `redis_`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +42,7 @@ pub struct Shared {
     pub(crate) members: Members,
     pub(crate) executor: Executor,
     pub(crate) scripts: Scripts,
+    pub(crate) lines: Lines,
     pub(crate) sentinel: Arc<Sentinel>,
     /// The total bytes that all connections buffer, not counting each connection's first
     /// `BUFFER_BYTES_FREE` bytes.
@@ -59,7 +60,7 @@ impl Shared {
             executor.observe();
         }
         let (sentinel, started) = (Arc::new(Sentinel::new(cluster, member, members.clone())), Instant::now());
-        let (scripts, buffered, last_client_id) = Default::default();
-        Arc::new(Self { settings, members, executor, scripts, sentinel, buffered, last_client_id, started })
+        let (scripts, lines, buffered, last_client_id) = Default::default();
+        Arc::new(Self { settings, members, executor, scripts, lines, sentinel, buffered, last_client_id, started })
     }
 }

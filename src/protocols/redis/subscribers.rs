@@ -8,6 +8,12 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ringfence_core::Span;
+use ringfence_service::{
+    Service, ServiceError,
+    streams::WatchStream,
+    watch::{Begin, Filter},
+};
 
 use crate::glob;
 
@@ -17,6 +23,11 @@ const MATCHING_TIME_MAX: Duration = Duration::from_millis(2);
 
 /// The key prefix for channels. A message on channel `x` is a write to the key `redis/channel/x`.
 pub const CHANNELS: &[u8] = b"redis/channel/";
+
+/// Watches the puts to these keys from now on.
+pub async fn watch_puts(service: &Service, span: Span) -> Result<WatchStream, ServiceError> {
+    WatchStream::open(service, Filter { span, no_put: false, no_delete: true, prev_kv: false }, Begin::Next).await
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {

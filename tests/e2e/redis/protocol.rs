@@ -1,5 +1,6 @@
 //! The Redis commands that concern the connection itself.
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_harness::{TestCluster, http, wait::poll};
 
 use super::client::{CLOSED, NIL, Redis, begins, cluster};
@@ -96,6 +97,57 @@ async fn a_client_that_leaves_while_it_waits_takes_no_element() {
     drop(waiter);
     poll("one connection", async || redis.ask("INFO clients").await, |it| it.contains("connected_clients:1\r")).await;
     assert_eq!(redis.all(["RPUSH list x", "LLEN list"]).await, [":1", ":1"]);
+}
+
+/// Returns a new client that waits in this command.
+async fn waiting(cluster: &TestCluster, command: &str) -> Redis {
+    let mut waiter = Redis::open(cluster, 1).await;
+    assert_eq!(waiter.ask(&format!("PING\r\n{command}")).await, "+PONG");
+    waiter
+}
+
+#[tokio::test]
+async fn a_members_waiters_move_up_when_the_first_leaves_times_out_or_is_served() {
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
+    let leaving = waiting(&cluster, "BLPOP list 0").await;
+    let mut impatient = waiting(&cluster, "BLPOP list 0.2").await;
+    let mut patient = Vec::new();
+    for _ in 0..5 {
+        patient.push(waiting(&cluster, "BLPOP list 0").await);
+    }
+    drop(leaving);
+    assert_eq!(impatient.reply().await, "*-1");
+    poll("its leaving", async || redis.ask("INFO clients").await, |it| it.contains("connected_clients:7\r")).await;
+    // A waiter joins the line just after its `PONG`, so the next one may overtake it.
+    let mut replies: FuturesUnordered<_> = patient.iter_mut().map(Redis::reply).collect();
+    while !replies.is_empty() {
+        assert_eq!(redis.ask("RPUSH list x").await, ":1");
+        assert_eq!(replies.next().await.unwrap(), "*2 list x");
+    }
+}
+
+#[tokio::test]
+async fn one_push_serves_as_many_waiters_as_it_has_elements() {
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
+    let mut waiters = Vec::new();
+    for command in ["BLPOP list 0", "BRPOP list 0", "BLPOP other list 0"].repeat(3) {
+        waiters.push(waiting(&cluster, command).await);
+    }
+    assert_eq!(redis.ask("RPUSH list x x x x x x x x x x").await, ":10");
+    for waiter in &mut waiters {
+        assert_eq!(waiter.reply().await, "*2 list x");
+    }
+    assert_eq!(redis.ask("LLEN list").await, ":1");
+}
+
+#[tokio::test]
+async fn every_waiter_learns_that_its_key_is_no_list() {
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
+    let waiters = [waiting(&cluster, "BLPOP key 0").await, waiting(&cluster, "BLPOP key 0").await];
+    assert_eq!(redis.ask("SET key text").await, "+OK");
+    for mut waiter in waiters {
+        begins(&waiter.reply().await, "-WRONGTYPE");
+    }
 }
 
 #[tokio::test]

@@ -1,17 +1,11 @@
-//! `BLPOP` and `BRPOP`: the connection watches the keys, and tries again after each put.
+//! `BLPOP` and `BRPOP`: the connection waits in a line, and tries again when a list has elements.
 
 use std::future::{pending, poll_fn};
 
 use bytes::Bytes;
-use futures::{
-    StreamExt as _,
-    stream::{self, SelectAll},
-};
-use ringfence_core::Span;
-use ringfence_service::{streams::WatchStream, watch};
 use tokio::time::sleep;
 
-use super::{Connection, Result, subscriptions::watch_puts};
+use super::{Connection, Result};
 use crate::{
     commands::{Command, lists::keys_and_timeout},
     failure::Failure,
@@ -29,22 +23,19 @@ impl Connection<'_> {
                 None => pending().await,
             }
         });
-        let mut puts = SelectAll::new();
+        let shared = self.shared;
+        let mut waiter = None;
         loop {
             let reply = self.step(Step::Command(command, arguments.clone())).await?;
             if reply != Reply::NilArray {
                 return Ok(reply);
             }
-            if puts.is_empty() {
-                for name in names {
-                    let watch = watch_puts(&self.service, Span::Key(key_of(self.database, name))).await?;
-                    let next = |mut watch: WatchStream| async move { Some((watch.next(None).await, watch)) };
-                    puts.push(stream::unfold(watch, next).boxed());
-                }
-                // Try again at once: an element may have been pushed before the watches began.
-                continue;
-            }
+            // Flush before joining, so that a client that doesn't read can't hold up the line.
             self.socket.flush().await.map_err(|_| Failure::Close)?;
+            let waiter = waiter.get_or_insert_with(|| {
+                let keys = names.iter().map(|name| key_of(self.database, name)).collect();
+                shared.lines.join(self.service.principal().name(), keys)
+            });
             tokio::select! {
                 biased;
                 // Stop if the client has disconnected. Otherwise an element could be popped for
@@ -52,11 +43,7 @@ impl Connection<'_> {
                 _ = poll_fn(|context| self.socket.poll_closed(context)) => return Err(Failure::Close),
                 _ = &mut self.leaving => return Err(Failure::Close),
                 () = &mut expired => return Ok(Reply::NilArray),
-                step = puts.next() => {
-                    if !matches!(step, Some(watch::Step::Events(_))) {
-                        puts.clear();
-                    }
-                }
+                chance = waiter.next_chance(&self.service, &shared.executor.replica) => chance?,
             }
         }
     }

@@ -12,12 +12,7 @@ use futures::{
     stream::{self, AbortHandle, Abortable, BoxStream, SelectAll},
 };
 use ringfence_core::Span;
-use ringfence_service::{
-    Service, ServiceError,
-    authorization::Need,
-    streams::WatchStream,
-    watch::{Begin, Filter, Step},
-};
+use ringfence_service::{Service, ServiceError, authorization::Need, streams::WatchStream, watch::Step};
 
 use crate::{
     failure::Failure,
@@ -28,7 +23,7 @@ use crate::{
     sentinel::{self, SWITCH},
     shared::Shared,
     socket::Closed,
-    subscribers::{CHANNELS, Kind, Subscriber},
+    subscribers::{CHANNELS, Kind, Subscriber, watch_puts},
     value::Value,
 };
 
@@ -43,11 +38,6 @@ pub struct Subscriptions {
     open: BTreeMap<(Kind, Bytes), (AbortHandle, Subscriber)>,
     messages: SelectAll<Abortable<Messages>>,
     pub bytes: usize,
-}
-
-/// Watches the puts to these keys from now on.
-pub async fn watch_puts(service: &Service, span: Span) -> Result<WatchStream, ServiceError> {
-    WatchStream::open(service, Filter { span, no_put: false, no_delete: true, prev_kv: false }, Begin::Next).await
 }
 
 impl Subscriptions {
