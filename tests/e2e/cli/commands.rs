@@ -164,6 +164,30 @@ async fn orphans_of_a_command_leave_no_zombies() {
 }
 
 #[tokio::test]
+async fn a_waiter_has_its_guard_ready_and_replaces_one_that_dies() {
+    if lacks_linux("finding the guard") {
+        return;
+    }
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    let (holder, mut lines) = cli.start(&["lock", "acquire", "l"]);
+    next(&mut lines).await;
+    let (waiter, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING]);
+    let guards = async || {
+        let children = Table::OWN.all().into_iter().filter(|process| i64::from(process.parent) == id(&waiter));
+        let words = |child: &i64| fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
+        children.map(|child| child.id.into()).filter(|child| words(child).contains("__guard")).collect::<Vec<i64>>()
+    };
+    let early = poll("a guard", &guards, |found| found.len() == 1).await;
+    send_signal(early[0], Signal::KILL);
+    send_signal(id(&holder), Signal::TERM);
+    let command = pid(&mut lines).await;
+    poll("another guard", &guards, |found| found.len() == 1 && *found != early).await;
+    send_signal(id(&waiter), Signal::KILL);
+    let has_ended = |state: &Option<(State, i64)>| matches!(state, None | Some((State::Zombie, _)));
+    poll("the command to end", async || state(command), has_ended).await;
+}
+
+#[tokio::test]
 async fn a_commands_arguments_are_not_published() {
     let (_cluster, cli) = Cli::with_cluster(1).await;
     let (_child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING, "--password=hunter2"]);

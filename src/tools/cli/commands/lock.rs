@@ -10,7 +10,7 @@ use super::lock_keys::{Keys, suggest_spelling};
 use crate::args::ReadArgs;
 use crate::args::holding::HoldArgs;
 use crate::args::lock::{KeepArgs, LockAcquireArgs, LockCommand, LockRunArgs, LockTryArgs, ModeArgs, ReleaseArgs};
-use crate::child::environment;
+use crate::child::{environment, guard};
 use crate::context::{Context, Done};
 use crate::holding::claim_request::{Noun, Request};
 use crate::holding::hold::{self, Held};
@@ -55,6 +55,8 @@ fn request<'a>(name: &'a str, args: &'a ModeArgs, hold: HoldArgs, purpose: Strin
 async fn run_under(context: &Context, args: LockRunArgs) -> Done {
     let request = request(&args.name, &args.mode, args.hold, program(&args.run.command));
     let mut signals = Signals::new()?;
+    // After the grant, the guard's start would delay this command and every waiter behind it.
+    guard::start_early();
     let held = hold::acquire(context, &mut signals, &request).await?;
     hold::run_command(context, held, &args.run, environment::LOCK, &mut signals).await?.done()
 }

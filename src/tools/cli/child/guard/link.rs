@@ -43,6 +43,15 @@ pub fn send(message: &Message<'_>) -> io::Result<Pid> {
     link.insert(Link::start()?).write(&line)
 }
 
+/// Starts the guard before any command needs it. If that fails, or the guard dies meanwhile,
+/// [`send`] starts one.
+pub fn start_early() {
+    let mut link = LINK.lock();
+    if link.is_none() {
+        *link = Link::start().ok();
+    }
+}
+
 /// Returns the id of the latest guard.
 pub fn id() -> Option<Pid> {
     LINK.lock().as_ref().map(|link| link.guard)

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub use self::link::{aim_kill_switch, dismiss, id};
+pub use self::link::{aim_kill_switch, dismiss, id, start_early};
 pub use self::process::{VERB, run};
 pub use self::watch::Watch;
 
