@@ -22,7 +22,8 @@ from pathlib import Path
 from testbed import expect, until
 from testbed.members import Members
 
-LOG_BYTES = 1 << 30
+# Versions need different room for the same entries, so the puts count, and not the file's size.
+LOG_PUTS = 6000
 CHECKS_WITHOUT_PAUSE = "--scrub-interval-ms=1"
 NO_SNAPSHOTS = (f"--snapshot-bytes={1 << 40}", "--snapshot-entries=1000000000")
 
@@ -71,8 +72,18 @@ def p99_ms(program: str, *flags: str) -> float:
         return puts(members, "--clients=16 --duration=3s")["p99_ms"]
 
 
-def start_s(members: Members, program: str) -> float:
-    members.program = program
+@contextmanager
+def stopped_with_long_log(program: str) -> Iterator[Members]:
+    with cluster(program, 1, *NO_SNAPSHOTS) as members:
+        options = "--clients=4 --duration=100ms --value-size=100000 --keys=100"
+        done = 0.0
+        while done < LOG_PUTS:
+            done += puts(members, options)["ops"]
+        members.stop(0, how=signal.SIGTERM)
+        yield members
+
+
+def start_s(members: Members) -> float:
     os.sync()
     began = time.monotonic()
     members.launch(0)
@@ -98,12 +109,10 @@ def main() -> None:
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
     new, old, rounds = *sys.argv[1:3], int(sys.argv[3]) if sys.argv[3:] else 8
-    with cluster(old, 1, *NO_SNAPSHOTS) as members:
-        while (members.data(0) / "log/db").stat().st_size < LOG_BYTES:
-            puts(members, "--clients=4 --duration=500ms --value-size=100000 --keys=100")
-        members.stop(0, how=signal.SIGTERM)
-        start = partial(start_s, members)
-        compare("A start with 1 GiB of log, s", rounds, partial(start, new), partial(start, old))
+    # Each has a log of its own, because the new server may raise the level beyond the old one's.
+    with stopped_with_long_log(new) as newer, stopped_with_long_log(old) as older:
+        starts = partial(start_s, newer), partial(start_s, older)
+        compare("A start with 600 MB of entries, s", rounds, *starts)
     compare("CPU time of a put, µs", rounds, partial(put_cpu_us, new), partial(put_cpu_us, old))
     compare("A lone put, ms", rounds, partial(lone_put_ms, new), partial(lone_put_ms, old))
     checking = partial(p99_ms, new, CHECKS_WITHOUT_PAUSE)
