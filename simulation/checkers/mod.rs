@@ -222,8 +222,8 @@ mod tests {
 
     #[test]
     fn the_manual_lists_each_checker() {
-        let manual = include_str!("../../docs/simulation.md");
+        let manual = include_str!("README.md");
         let missing: Vec<&str> = super::names().filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
-        assert_eq!(missing, [""; 0], "docs/simulation.md must state each promise");
+        assert_eq!(missing, [""; 0], "simulation/checkers/README.md must state each promise");
     }
 }

@@ -136,13 +136,13 @@ fn long_durations_use_larger_units() {
     assert_eq!([duration(1.25), duration(600.0), duration(9000.0)], ["1.2 s", "10.0 min", "2.5 h"]);
 }
 
-/// Checks that the tables in `docs/simulation.md` are complete.
+/// Checks that the tables in `simulation/schedule/README.md` are complete.
 #[test]
 fn the_manual_has_every_profile_and_fault() {
     use crate::schedule::{Fault, Profile};
-    let manual = include_str!("../../docs/simulation.md");
+    let manual = include_str!("../schedule/README.md");
     let profiles = Profile::all().map(|profile| profile.name());
     let faults = Fault::KINDS.iter().map(|(kind, _)| *kind);
     let missing: Vec<_> = profiles.chain(faults).filter(|name| !manual.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "docs/simulation.md doesn't name {missing:?}");
+    assert!(missing.is_empty(), "simulation/schedule/README.md doesn't name {missing:?}");
 }

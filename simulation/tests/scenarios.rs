@@ -29,10 +29,10 @@ fn the_readmes_picture_tells_its_story() {
 
 #[test]
 fn the_manual_lists_each_one() {
-    let manual = include_str!("../../docs/simulation.md");
+    let manual = include_str!("../scenarios/README.md");
     let missing: Vec<&str> =
         ALL.iter().map(|scenario| scenario.name).filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
-    assert_eq!(missing, [""; 0], "docs/simulation.md must describe each scenario");
+    assert_eq!(missing, [""; 0], "simulation/scenarios/README.md must describe each scenario");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-"""Checks that each relative link in the top level and docs/ leads to a file and a heading."""
+"""Checks that each relative link of the manual and the READMEs leads to a file and a heading."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def broken(page: Path) -> Iterator[str]:
 
 def main() -> None:
     pages = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
-    pages.append(ROOT / "scripts/README.md")
+    pages += [ROOT / "scripts/README.md", *sorted(ROOT.glob("simulation/*/README.md"))]
     problems = [f"{page.relative_to(ROOT)}: {one}" for page in pages for one in broken(page)]
     if problems:
         sys.exit("\n".join(problems))
