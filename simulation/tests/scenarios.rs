@@ -37,5 +37,5 @@ fn the_manual_lists_each_one() {
 
 #[test]
 fn the_manual_shows_a_whole_scenario() {
-    assert!(include_str!("../../docs/testing.md").contains(include_str!("../scenarios/power_cut.rs")));
+    assert!(include_str!("../../docs/simulation.md").contains(include_str!("../scenarios/power_cut.rs")));
 }

@@ -180,8 +180,8 @@ EXAMPLES = [
 # The code that doesn't run here, by the reason.
 EXCUSES = {
     "It holds no lock": [
-        "locks.md:.owners(", "fenced-databases.md:s3.py", "testing.md:World",
-        "testing.md:Scenario {",
+        "locks.md:.owners(", "fenced-databases.md:s3.py", "simulation.md:World",
+        "simulation.md:Scenario {",
     ],
     "It only shows the request. The programs of docs/examples make it, and have a job": [
         "README.md:Lock/Hold", "http.md:/hold", "http.md:/acquire", "languages.md:/hold",
