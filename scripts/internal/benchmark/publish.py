@@ -17,6 +17,8 @@ PICTURES = Path("docs/benchmarks")
 FIGURES = PICTURES / "results.json"
 # What a user who chooses a service looks at. All others are on the page that each measurement leaves below `.ringfence`.
 SHOWN = ["clients-put-ops", "clients-get-ops", "keys-mixed-memory", "keys-mixed-restart"]
+# A section whose figures come from `tests/compat/hiccups/run`, and are entered by hand.
+HICCUPS = Path(__file__).resolve().with_name("hiccups.md")
 # The document's last section. It has no figures, so it holds for every run.
 COSTS = [
     "## Where the time goes",
@@ -106,6 +108,7 @@ def parts(everything: dict) -> Iterator[str]:
     if others:
         yield "## Ringfence alone"
         yield table(["Test", "Result"], others)
+    yield from HICCUPS.read_text().strip().split("\n\n")
     yield from COSTS
 
 
