@@ -1,4 +1,4 @@
-"""The rules that every client must keep, as docs/languages.md lists them.
+"""The rules that every client must keep, as docs/retries.md lists them.
 
 A sleep here only gives a fault time to show. No scenario needs anything to happen within one.
 """
