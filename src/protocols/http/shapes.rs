@@ -1,5 +1,5 @@
 //! The JSON types of responses. They have the fields that `ringfence --json` prints and
-//! `docs/cli.md` lists. Fields are never renamed.
+//! `docs/cli-json.md` lists. Fields are never renamed.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringfence_core::{

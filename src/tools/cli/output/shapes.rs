@@ -1,5 +1,5 @@
-//! The JSON objects that several commands print. `docs/cli.md` lists their fields. Never rename a
-//! field, because scripts depend on the names.
+//! The JSON objects that several commands print. `docs/cli-json.md` lists their fields. Never
+//! rename a field, because scripts depend on the names.
 
 use ringfence_client::{Claim, DeleteResult, KeyValue, LockMode, OpResult, PutResult, RangeResult, TxnResult};
 use serde_json::Value;
