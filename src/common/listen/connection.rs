@@ -78,8 +78,7 @@ macro_rules! on_wire {
     };
 }
 
-/// The name in the client's certificate. Each request on the connection carries this name as an
-/// extension.
+/// The name in the client's certificate.
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 

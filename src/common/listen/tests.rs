@@ -112,8 +112,13 @@ impl Http2 {
     async fn connect() -> Self {
         let (port, address) = open(PortKind::Clients).await;
         let requests = axum::Router::new().fallback(std::future::pending::<()>);
-        let answers =
-            Answers { calls: |_| std::future::pending(), kind: |_| Kind::Lasting, is_unary: |_| false, requests };
+        let answers = Answers {
+            calls: |_| std::future::pending(),
+            kind: |_| Kind::Lasting,
+            is_unary: |_| false,
+            requests,
+            identify: std::sync::Arc::new(|_| Box::new(|_| ())),
+        };
         tokio::spawn(serve(port, answers, |_, _| async {}, Stopping::new()));
         let mut client = Self(TcpStream::connect(address).await.unwrap());
         client.0.set_nodelay(true).unwrap();

@@ -45,7 +45,7 @@ fn description(id: SessionId, grant: Option<u32>, client: Option<String>) -> Str
 impl lease_server::Lease for Frontend {
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let service = self.service(&request)?;
-        let client = describe_caller(&request);
+        let client = describe_caller(&request, service.principal().address());
         let pb::LeaseGrantRequest { ttl, id: wanted } = request.into_inner();
         if ttl > TTL_SECONDS_MAX {
             return Err(errors::TTL_TOO_LARGE.into());

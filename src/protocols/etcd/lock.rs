@@ -18,7 +18,7 @@ use crate::{
 impl lock_server::Lock for Frontend {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Reply<pb::LockResponse> {
         let service = self.service(&request)?;
-        let client = ringfence_listen::describe_caller(&request);
+        let client = ringfence_listen::describe_caller(&request, service.principal().address());
         let pb::LockRequest { name, lease } = request.into_inner();
         let owner = claim(&service, name, lease, Default::default(), client).await?;
         Ok(Response::new(pb::LockResponse { header: header(service.header(owner.token)), key: owner.key }))

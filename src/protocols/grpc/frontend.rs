@@ -11,6 +11,7 @@ impl Frontend {
     /// Returns the service for a call that may open a session without a description.
     pub(crate) fn naming<T>(&self, request: &tonic::Request<T>, is_nameless: impl Fn(&T) -> bool) -> Service {
         let nameless = Some(request).filter(|request| is_nameless(request.get_ref()));
-        self.service.for_client(nameless.and_then(ringfence_listen::describe_caller))
+        let address = self.service.principal().address();
+        self.service.for_client(nameless.and_then(|request| ringfence_listen::describe_caller(request, address)))
     }
 }

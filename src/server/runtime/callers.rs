@@ -1,22 +1,26 @@
 //! Authenticates each request once, for all protocols.
 
-use http::{HeaderMap, Request, header::AUTHORIZATION};
-use ringfence_listen::CertificateName;
-use ringfence_service::{Callers, trace::Trace};
+use http::{HeaderMap, header::AUTHORIZATION};
+use ringfence_listen::{Connection, http::Identify};
+use ringfence_service::{Callers, Service};
 
 /// The header in which etcd clients send their token.
 const TOKEN: &str = "token";
 
-/// If a request has credentials or a trace, attaches a `Service` that acts for that caller. The
-/// protocols retrieve the service with [`ringfence_service::Service::for_request`].
-pub fn identify<B>(callers: &Callers, mut request: Request<B>) -> Request<B> {
-    let certificate = request.extensions().get::<CertificateName>().map(|CertificateName(name)| &**name);
-    let (token, trace) = (token(request.headers()), request.extensions().get::<Trace>().copied());
-    if token.is_some() || certificate.is_some() || trace.is_some() {
-        let service = callers.identify(token, certificate, trace);
-        request.extensions_mut().insert(service);
-    }
-    request
+/// Returns the service for a connection's requests that have no token.
+pub fn connected(callers: &Callers, connection: &Connection) -> Service {
+    let address = connection.tcp().peer_addr().ok().map(|address| address.ip());
+    callers.connected(address, connection.certificate_name().as_ref().map(|name| &*name.0))
+}
+
+/// Returns the function that attaches the caller's `Service` to each HTTP request of a connection.
+/// The protocols retrieve the service with [`Service::for_request`].
+pub fn identify(callers: &Callers, connection: &Connection) -> Identify {
+    let connected = connected(callers, connection);
+    let callers = callers.clone();
+    Box::new(move |head| {
+        head.extensions.insert(callers.identify(&connected, token(&head.headers)));
+    })
 }
 
 fn token(headers: &HeaderMap) -> Option<&str> {

@@ -7,7 +7,10 @@ use ringfence_replica::Stopping;
 
 use crate::port::Backend;
 #[cfg(not(madsim))]
-use crate::{callers::identify, measured};
+use crate::{
+    callers::{connected, identify},
+    measured,
+};
 
 /// Builds the state that all connections share, for the native API and for etcd's API.
 fn protocols(
@@ -29,9 +32,8 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     let ((cluster, etcd), callers) = (protocols(backend), backend.callers.clone());
     let native = transport::calls(callers.anonymous(), cluster.clone(), &backend.readiness, closing.clone());
     let (requests, etcd) = (requests(backend, &etcd), ringfence_etcd::transport::calls(&etcd));
-    let calls = move |mut request| {
+    let calls = move |mut request: http::Request<_>| {
         let ongoing = measured::Ongoing::call(callers.anonymous(), &mut request);
-        let request = identify(&callers, request);
         let is_etcd = ringfence_etcd::transport::is_served(request.uri().path());
         let interest = transport::interest_of(request.headers());
         let answer = interest.scope(if is_etcd { etcd(request) } else { native(request) });
@@ -40,11 +42,13 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     let callers = backend.callers.clone();
     let link = move |mut connection: ringfence_listen::Connection, closing| {
         connection.close_when_idle(ringfence_listen::limits::LINK_IDLE_TIMEOUT);
-        let (callers, name) = (callers.clone(), connection.certificate_name());
-        let identify = move |token: Option<&str>| callers.identify(token, name.as_ref().map(|name| &*name.0), None);
+        let (connected, callers) = (connected(&callers, &connection), callers.clone());
+        let identify = move |token: Option<&str>| callers.identify(&connected, token);
         transport::links::serve(identify, cluster.clone(), connection, closing)
     };
-    let answers = ringfence_listen::http::Answers { calls, requests, kind, is_unary };
+    let callers = backend.callers.clone();
+    let identify = std::sync::Arc::new(move |connection: &_| identify(&callers, connection));
+    let answers = ringfence_listen::http::Answers { calls, requests, kind, is_unary, identify };
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
 }
 
@@ -89,16 +93,14 @@ fn is_unary(path: &str) -> bool {
 /// from other sites' web pages.
 #[cfg(not(madsim))]
 fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Frontend) -> axum::Router {
-    let (service, callers) = (callers.anonymous().clone(), callers.clone());
+    let service = callers.anonymous().clone();
     let temporary = settings.data_dir().is_none_or(|path| crate::config::dev_data::is_temporary(path));
     let http = ringfence_http::Frontend::new(service.clone(), members.clone(), settings.cluster.clone(), temporary);
     let routes = http.routes().merge(ringfence_etcd::gateway::routes(etcd));
     let routes = routes.fallback(ringfence_http::problem::no_such_path);
-    let identified =
-        tower::util::MapRequestLayer::new(move |request: axum::extract::Request| identify(&callers, request));
     let guard = ringfence_http::Guard::new(members.clone(), settings.http_names.clone(), settings.http_origins.clone());
     guard
-        .protect(routes.layer(identified).layer(axum::middleware::from_fn(deliver)))
+        .protect(routes.layer(axum::middleware::from_fn(deliver)))
         .layer(axum::middleware::from_fn_with_state(service, measured::request))
 }
 

@@ -75,13 +75,14 @@ impl Ended {
 }
 
 impl Ongoing {
-    /// Starts measuring, and stores the request's trace in the request's extensions, where the
-    /// handler finds it.
+    /// Starts measuring, and adds the request's trace to the service that is attached to it.
     fn begin<B>(protocol: &'static Requests, service: &Service, request: &mut http::Request<B>, ended: Ended) -> Self {
         let begun = Instant::now();
         let span = service.span(trace(request.headers()).as_deref(), begun);
-        if let Some(span) = &span {
-            request.extensions_mut().insert(span.trace());
+        if let Some(span) = &span
+            && let Some(attached) = request.extensions_mut().get_mut::<Service>()
+        {
+            *attached = attached.in_trace(span.trace());
         }
         Self { protocol, method: None, begun, ended, is_stream: false, span }
     }

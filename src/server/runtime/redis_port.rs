@@ -38,7 +38,7 @@ pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing
         if let Ok(connection) = connection {
             // A subscriber is never idle, so only the kernel can tell that its machine is gone.
             connection.watch_over(ringfence_listen::limits::SILENCE_MAX);
-            let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
+            let service = crate::callers::connected(&callers, &connection);
             let open = open.clone();
             ringfence_replica::spawn(
                 ringfence_redis::serve(shared.clone(), service, connection, TLS).map(move |()| drop(open)),

@@ -1,12 +1,13 @@
 //! Serves one connection, over HTTP/2 or HTTP/1.1, and routes its requests to their handlers.
 
-use std::{convert::Infallible, future::poll_fn, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::SystemTime};
+use std::{convert::Infallible, future::poll_fn, pin::pin, sync::Arc, task::Poll, time::SystemTime};
 
-use axum::{Router, extract::ConnectInfo};
+use axum::Router;
 use futures::{FutureExt, future::BoxFuture};
 use http::{
     HeaderValue, Request, Response, StatusCode,
     header::{CONTENT_TYPE, DATE},
+    request::Parts,
 };
 use hyper::{
     body::Incoming,
@@ -27,7 +28,7 @@ use super::{
     unary::ENCODING,
 };
 use crate::{
-    CertificateName, Connection, Line,
+    Connection, Line,
     limits::{
         CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL,
         PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, SILENCE_MAX, STREAM_WINDOW_BYTES,
@@ -50,36 +51,18 @@ pub struct Answers<C> {
     pub is_unary: fn(&str) -> bool,
     /// The router for all other requests.
     pub requests: Router,
+    /// Returns the function that attaches the caller to each request of a new connection.
+    pub identify: Arc<dyn Fn(&Connection) -> Identify + Send + Sync>,
 }
 
-/// The client of a connection.
-#[derive(Clone)]
-struct Client {
-    address: Option<SocketAddr>,
-    certificate_name: Option<CertificateName>,
-    line: Line,
-}
-
-impl Client {
-    fn of(connection: &Connection) -> Self {
-        let address = connection.tcp().peer_addr().ok();
-        Self { address, certificate_name: connection.certificate_name(), line: connection.line.clone() }
-    }
-
-    fn attach_to<B>(&self, request: &mut Request<B>) {
-        if let Some(address) = self.address {
-            request.extensions_mut().insert(ConnectInfo(address));
-        }
-        if let Some(name) = &self.certificate_name {
-            request.extensions_mut().insert(name.clone());
-        }
-    }
-}
+/// Adds a request's caller to its extensions.
+pub type Identify = Box<dyn Fn(&mut Parts) + Send + Sync>;
 
 /// What the requests of an HTTP/2 connection share.
 struct Served<C> {
     answers: Answers<C>,
-    client: Client,
+    identify: Identify,
+    line: Line,
     admission: Admission,
 }
 
@@ -87,7 +70,8 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
     /// Routes a request to its handler. gRPC is served only over HTTP/2, and browsers use HTTP/2
     /// only with TLS. So a web page can't reach gRPC through DNS rebinding.
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Reply>, Infallible> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        (self.identify)(&mut head);
         let is_grpc = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC));
         // Any plain request may stay open to hold a lock.
         let kind = if is_grpc { (self.answers.kind)(head.uri.path()) } else { Kind::Lasting };
@@ -101,14 +85,13 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
             }
         };
         if is_grpc {
-            self.client.attach_to(&mut request);
             if request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip") {
                 request.headers_mut().remove(ENCODING);
                 request = request.map(RequestBody::inflated);
             }
             return Ok((self.answers.calls)(request).await.reply(slot));
         }
-        let mut response = route(&self.answers.requests, authority::without_none(request), &self.client).await;
+        let mut response = route(&self.answers.requests, authority::without_none(request), &self.line).await;
         if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
             response.headers_mut().entry(DATE).or_insert(now);
         }
@@ -116,12 +99,11 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
     }
 }
 
-fn route<B>(router: &Router, mut request: Request<B>, client: &Client) -> BoxFuture<'static, Response<Body>>
+fn route<B>(router: &Router, mut request: Request<B>, line: &Line) -> BoxFuture<'static, Response<Body>>
 where
     B: http_body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
 {
-    client.attach_to(&mut request);
-    request.extensions_mut().insert(client.line.clone());
+    request.extensions_mut().insert(line.clone());
     router.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed()
 }
 
@@ -158,8 +140,8 @@ where
     connection.read_in(calls.turns());
     // `hyper` pings a client only after its preface.
     connection.close_when_idle(IDLE_TIMEOUT);
-    let served =
-        Arc::new(Served { answers, client: Client::of(&connection), admission: Admission::new(shared, calls.turns()) });
+    let admission = Admission::new(shared, calls.turns());
+    let served = Arc::new(Served { identify: (answers.identify)(&connection), answers, line: line.clone(), admission });
     let service = service_fn(move |request| served.clone().answer(request));
     let mut http = pin!(settings(calls.turns()).serve_connection(TokioIo::new(Readable::new(connection)), service));
     let mut closed = pin!(closing.wait().fuse());
@@ -187,11 +169,18 @@ where
     .await
 }
 
-pub async fn run_http1(mut connection: Connection, requests: Router, closing: Stopping) -> Result<(), axum::BoxError> {
-    let client = Client::of(&connection);
-    let line = client.line.clone();
-    let service =
-        service_fn(move |request| route(&requests, request, &client).map(unbuffered).map(Ok::<_, Infallible>));
+pub async fn run_http1<C>(
+    mut connection: Connection,
+    Answers { requests, identify, .. }: Answers<C>,
+    closing: Stopping,
+) -> Result<(), axum::BoxError> {
+    let identify = identify(&connection);
+    let line = connection.line.clone();
+    let service = service_fn(|request: Request<Incoming>| {
+        let (mut head, body) = request.into_parts();
+        identify(&mut head);
+        route(&requests, Request::from_parts(head, body), &line).map(unbuffered).map(Ok::<_, Infallible>)
+    });
     let http = http1::Builder::new()
         .timer(HeadTimer::new(connection.last_heard()))
         .header_read_timeout(IDLE_TIMEOUT)

@@ -30,7 +30,7 @@ use self::admission::Shared;
 pub use self::{
     admission::Kind,
     answer::Answer,
-    connection::Answers,
+    connection::{Answers, Identify},
     request::{RequestBody, is_overloaded},
 };
 use crate::{Connection, limits::SILENCE_MAX};
@@ -88,7 +88,7 @@ where
     connection.watch_over(SILENCE_MAX);
     let ended: Result<(), axum::BoxError> = match speaks_http2(&mut connection).await {
         Ok(true) => connection::run(connection, answers, shared, closing).await.map_err(Into::into),
-        Ok(false) => connection::run_http1(connection, answers.requests, closing).await,
+        Ok(false) => connection::run_http1(connection, answers, closing).await,
         Err(error) => Err(error.into()),
     };
     if let Err(error) = ended {

@@ -132,7 +132,8 @@ impl Service {
             }
         }
         let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
-        self.audit().record_refusal(&Principal::named(&*user.name).in_trace(trace), &wrong);
+        let caller = Principal::named(&*user.name).at(self.principal().address()).in_trace(trace);
+        self.audit().record_refusal(&caller, &wrong);
         Err(wrong)
     }
 }

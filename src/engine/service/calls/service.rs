@@ -4,6 +4,7 @@
 //! again in each protocol's crate.
 
 use std::{
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -314,8 +315,8 @@ impl Service {
 
     // Accessors for the caller and the member.
 
-    /// Returns the service that is attached to a request, or else `self`. The server attaches one
-    /// to each request that has credentials or a trace.
+    /// Returns the service that is attached to a request, or else `self`. A real port attaches one
+    /// to each request.
     #[must_use]
     pub fn for_request(&self, attached: Option<&Self>) -> Self {
         attached.unwrap_or(self).clone()
@@ -357,7 +358,9 @@ impl Service {
         self.member().catch_up().await.map(|()| self.as_user(&user))
     }
 
+    /// Returns a service for another identity at the same address, as after a login.
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
+        let principal = principal.at(self.principal.address());
         Self { shared: self.shared.clone(), principal, counts: true, urgency: Urgency::Window, client: None }
     }
 
@@ -468,15 +471,24 @@ impl Callers {
         })
     }
 
-    /// The service for callers without credentials.
+    /// The service for this member's own requests. It has neither credentials nor an address.
     pub fn anonymous(&self) -> &Service {
         &self.0
     }
 
-    /// Returns the service for a caller, identified by a token or by the name in a verified
-    /// certificate.
-    pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
-        self.0.for_principal(self.0.identities().identify(token, certificate).in_trace(trace))
+    /// Returns the service for a new connection's requests that have no token. `certificate` is the
+    /// name in the client's verified certificate.
+    pub fn connected(&self, address: Option<IpAddr>, certificate: Option<&str>) -> Service {
+        Service { principal: self.0.identities().identify(None, certificate).at(address), ..self.0.clone() }
+    }
+
+    /// Returns the service for a request on the connection that got `connected`. A token takes
+    /// precedence over the connection's certificate.
+    pub fn identify(&self, connected: &Service, token: Option<&str>) -> Service {
+        match token {
+            Some(_) => connected.for_principal(self.0.identities().identify(token, None)),
+            None => connected.clone(),
+        }
     }
 
     /// Closes the audit trail, and waits briefly until its queued events are written. Events that

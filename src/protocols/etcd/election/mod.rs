@@ -27,7 +27,7 @@ use crate::{
 impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Reply<pb::CampaignResponse> {
         let service = self.service(&request)?;
-        let client = ringfence_listen::describe_caller(&request);
+        let client = ringfence_listen::describe_caller(&request, service.principal().address());
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
         // A candidate that campaigns again already has a claim. If the value has changed, update
         // the claim's value now, even if the candidate still waits.

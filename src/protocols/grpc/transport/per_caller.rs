@@ -9,12 +9,11 @@ use tonic::{body::Body, server::NamedService};
 
 use crate::frontend::Frontend;
 
-/// Wraps a gRPC service, and builds a new instance of the service for each request that has an
-/// identified caller.
+/// Wraps a gRPC service, and builds a new instance of the service for each request.
 #[derive(Clone)]
 pub struct PerCaller<S, M> {
     make: M,
-    /// The service for anonymous callers.
+    /// The service for a request that has no `Service` attached.
     nobody: S,
 }
 

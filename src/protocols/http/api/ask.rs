@@ -1,7 +1,5 @@
 //! A parsed request, and helpers that all handlers share.
 
-use std::net::SocketAddr;
-
 use axum::{
     body::{Body, HttpBody, to_bytes},
     http::{
@@ -65,8 +63,6 @@ pub struct Ask {
     pub params: Params,
     /// The request's headers.
     pub headers: HeaderMap,
-    /// The client's address.
-    pub peer: Option<SocketAddr>,
     /// The client's connection.
     pub line: Option<Line>,
     /// The unread body. The mutex only makes the request `Sync`.
@@ -154,7 +150,7 @@ impl Ask {
     /// client's session.
     pub fn describe_client(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("HTTP");
-        let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();
+        let place = self.service.principal().address().map(|address| format!(" at {address}")).unwrap_or_default();
         let space = OWNER_BYTES_MAX.saturating_sub(place.len());
         format!("{}{place}", &agent[..agent.floor_char_boundary(space)])
     }
@@ -168,7 +164,8 @@ impl Ask {
     pub fn note(&self, what: &str, object: &str, reason: Option<Bytes>) {
         let reason = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned()).unwrap_or_default();
         let principal = self.service.principal().name();
-        tracing::warn!(object, reason, principal, peer = ?self.peer, "{what}, over HTTP");
+        let peer = self.service.principal().address().map(tracing::field::display);
+        tracing::warn!(object, reason, principal, peer, "{what}, over HTTP");
     }
 }
 

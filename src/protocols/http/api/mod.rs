@@ -19,12 +19,12 @@ mod route;
 mod sessions;
 mod signals;
 
-use std::{net::SocketAddr, sync::LazyLock};
+use std::sync::LazyLock;
 
 use axum::{
     Router,
     body::{Body, HttpBody},
-    extract::{ConnectInfo, Request, State},
+    extract::{Request, State},
     http::{
         Method, StatusCode, Uri,
         header::{ALLOW, CONTENT_LENGTH},
@@ -127,7 +127,6 @@ fn ask(frontend: Frontend, name: Bytes, params: Params, request: Parts, body: Bo
         name,
         params,
         uri: (request.uri.path().to_owned(), request.uri.query().unwrap_or_default().to_owned()),
-        peer: request.extensions.get::<ConnectInfo<SocketAddr>>().map(|connected| connected.0),
         line: request.extensions.get().cloned(),
         headers: request.headers,
         body: Mutex::new(body),

@@ -1,6 +1,6 @@
 //! The caller of a request.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use parking_lot::RwLock;
 use ringfence_core::{
@@ -28,6 +28,7 @@ pub struct Principal {
     /// The request's trace. It is behind a pointer to keep `Principal` small, since few requests
     /// have one.
     trace: Option<Arc<Trace>>,
+    address: Option<IpAddr>,
 }
 
 /// A callback that checks whether a user's stored password record still matches the password that
@@ -99,6 +100,17 @@ impl Principal {
     #[must_use]
     pub fn in_trace(self, trace: Option<Trace>) -> Self {
         Self { trace: trace.map(Arc::new), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn at(self, address: Option<IpAddr>) -> Self {
+        Self { address: address.map(|address| address.to_canonical()), ..self }
+    }
+
+    /// The address that the caller's connection comes from, never as IPv4 mapped into IPv6. `None`
+    /// for this member's own requests.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.address
     }
 
     pub fn trace(&self) -> Option<Trace> {
@@ -227,7 +239,7 @@ impl Principal {
 
 impl From<Identity> for Principal {
     fn from(identity: Identity) -> Self {
-        Self { identity: Arc::new(identity), trace: None }
+        Self { identity: Arc::new(identity), trace: None, address: None }
     }
 }
 
