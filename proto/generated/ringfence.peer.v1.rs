@@ -755,6 +755,37 @@ pub struct Served {
     pub ms_ago: u64,
 }
 #[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCallersRequest {
+    #[prost(message, optional, tag = "1")]
+    pub sender: ::core::option::Option<Sender>,
+    #[prost(enumeration = "super::super::v1::CallerOrder", tag = "2")]
+    pub order: i32,
+}
+/// One member's part of a ClusterTopResponse.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerRecords {
+    #[prost(message, repeated, tag = "1")]
+    pub callers: ::prost::alloc::vec::Vec<CallerRecord>,
+    #[prost(uint64, tag = "2")]
+    pub window_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    #[prost(uint64, tag = "4")]
+    pub missed_requests_max: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerRecord {
+    #[prost(message, optional, tag = "1")]
+    pub load: ::core::option::Option<super::super::v1::CallerLoad>,
+    /// The lowest ids of the caller's sessions, ascending. They show how many of the sessions another
+    /// member has counted too.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub session_ids: ::prost::alloc::vec::Vec<u64>,
+}
+#[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindHoldsRequest {
     #[prost(message, optional, tag = "1")]
@@ -1463,6 +1494,28 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "FindHolds"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists this member's busiest callers. Members before version 0.9.0 don't have this call.
+        pub async fn list_callers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCallersRequest>,
+        ) -> std::result::Result<tonic::Response<super::CallerRecords>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.peer.v1.Peer/ListCallers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "ListCallers"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1583,6 +1636,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::FindHoldsRequest>,
         ) -> std::result::Result<tonic::Response<super::LockRecords>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("find_holds")) }
+        /// Lists this member's busiest callers. Members before version 0.9.0 don't have this call.
+        async fn list_callers(
+            &self,
+            request: tonic::Request<super::ListCallersRequest>,
+        ) -> std::result::Result<tonic::Response<super::CallerRecords>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("list_callers")) }
     }
     #[derive(Debug)]
     pub struct PeerServer<T> {
@@ -2342,6 +2400,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FindHoldsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.peer.v1.Peer/ListCallers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListCallersSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ListCallersRequest>
+                    for ListCallersSvc<T> {
+                        type Response = super::CallerRecords;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCallersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::list_callers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCallersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -543,6 +543,144 @@ pub struct ClusterBackupResponse {
     #[prost(bool, tag = "6")]
     pub complete: bool,
 }
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterTopRequest {
+    #[prost(enumeration = "CallerOrder", tag = "1")]
+    pub order: i32,
+    /// 1 to 500; 0 means 500.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterTopResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub callers: ::prost::alloc::vec::Vec<CallerLoad>,
+    /// Whether there are callers beyond the limit.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The time that the counts cover: 55 to 60 s, unless all members have just started.
+    #[prost(uint64, tag = "4")]
+    pub window_ms: u64,
+    /// The requests of all callers, listed or not.
+    #[prost(uint64, tag = "5")]
+    pub requests: u64,
+    /// 0 if the counts are exact. Otherwise a member had too many callers, and dropped the counts of
+    /// the quietest. Each caller may then have sent up to this many more requests, with their bytes
+    /// and refusals.
+    #[prost(uint64, tag = "6")]
+    pub missed_requests_max: u64,
+    /// The members that didn't answer. Their callers are missing.
+    #[prost(uint64, repeated, tag = "7")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// The members whose version counts no callers.
+    #[prost(uint64, repeated, tag = "8")]
+    pub older_members: ::prost::alloc::vec::Vec<u64>,
+}
+/// The load that one user causes from one address.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerLoad {
+    /// `user`, `anonymous`, `machine` (a machine token) or `rejected` (invalid credentials).
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// Empty unless `identity` is `user`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The IP address that the connections come from, which may be a proxy's.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The requests that have ended. Each renewal message and each new watch on a stream is one.
+    #[prost(uint64, tag = "4")]
+    pub requests: u64,
+    /// The requests that ended with an error other than a timeout or a cancellation.
+    #[prost(uint64, tag = "5")]
+    pub refusals: u64,
+    /// The bytes from and to the caller, without TLS and HTTP's headers.
+    #[prost(uint64, tag = "6")]
+    pub bytes_in: u64,
+    #[prost(uint64, tag = "7")]
+    pub bytes_out: u64,
+    /// The watches that are open now.
+    #[prost(uint64, tag = "8")]
+    pub watches: u64,
+    /// The live sessions that the caller has opened or renewed. An estimate if it has used over 100
+    /// sessions at one member, and some at another.
+    #[prost(uint64, tag = "9")]
+    pub sessions: u64,
+    /// The most frequent calls, busiest first. Their counts are estimates from a sample.
+    #[prost(message, repeated, tag = "10")]
+    pub calls: ::prost::alloc::vec::Vec<CallCount>,
+    /// The most frequent prefixes, busiest first. Their counts are estimates from a sample.
+    #[prost(message, repeated, tag = "11")]
+    pub prefixes: ::prost::alloc::vec::Vec<PrefixCount>,
+    /// The members that the caller has used.
+    #[prost(uint64, repeated, tag = "12")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallCount {
+    /// As the labels `door` and `method` of the metric `ringfence_requests_total`.
+    #[prost(string, tag = "1")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+}
+/// A request counts for the prefix of its first key or lock name, up to the last `/` or `:`. Rare
+/// prefixes count for a shorter one.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixCount {
+    /// Empty for the rest, which includes the prefixes that the reader may not read.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub requests: u64,
+}
+/// The figure by which callers are sorted, greatest first.
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CallerOrder {
+    Requests = 0,
+    Refusals = 1,
+    /// The sum of both directions.
+    Bytes = 2,
+    Watches = 3,
+    Sessions = 4,
+}
+impl CallerOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Requests => "CALLER_ORDER_REQUESTS",
+            Self::Refusals => "CALLER_ORDER_REFUSALS",
+            Self::Bytes => "CALLER_ORDER_BYTES",
+            Self::Watches => "CALLER_ORDER_WATCHES",
+            Self::Sessions => "CALLER_ORDER_SESSIONS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CALLER_ORDER_REQUESTS" => Some(Self::Requests),
+            "CALLER_ORDER_REFUSALS" => Some(Self::Refusals),
+            "CALLER_ORDER_BYTES" => Some(Self::Bytes),
+            "CALLER_ORDER_WATCHES" => Some(Self::Watches),
+            "CALLER_ORDER_SESSIONS" => Some(Self::Sessions),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(
@@ -872,6 +1010,30 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("ringfence.v1.Cluster", "FileChecks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the busiest callers of the last minute, on all members that answer within a second. It
+        /// needs no leader. With roles on, the caller must be an admin. Members before version 0.9.0
+        /// answer UNIMPLEMENTED. Errors: LIMIT_EXCEEDED.
+        pub async fn top(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterTopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterTopResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Cluster/Top");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Cluster", "Top"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
         /// majority and has applied what is committed. A client that waits or watches here opens one such
         /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
@@ -1008,6 +1170,16 @@ pub mod cluster_server {
             tonic::Response<super::ClusterFileChecksResponse>,
             tonic::Status,
         > { drop(request); Err(tonic::Status::unimplemented("file_checks")) }
+        /// Lists the busiest callers of the last minute, on all members that answer within a second. It
+        /// needs no leader. With roles on, the caller must be an admin. Members before version 0.9.0
+        /// answer UNIMPLEMENTED. Errors: LIMIT_EXCEEDED.
+        async fn top(
+            &self,
+            request: tonic::Request<super::ClusterTopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClusterTopResponse>,
+            tonic::Status,
+        > { drop(request); Err(tonic::Status::unimplemented("top")) }
         /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
         /// majority and has applied what is committed. A client that waits or watches here opens one such
         /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
@@ -1486,6 +1658,51 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FileChecksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Cluster/Top" => {
+                    #[allow(non_camel_case_types)]
+                    struct TopSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ClusterTopRequest>
+                    for TopSvc<T> {
+                        type Response = super::ClusterTopResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClusterTopRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::top(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TopSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

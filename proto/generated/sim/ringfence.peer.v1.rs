@@ -699,6 +699,34 @@ pub struct Served {
     #[prost(uint64, tag = "2")]
     pub ms_ago: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCallersRequest {
+    #[prost(message, optional, tag = "1")]
+    pub sender: ::core::option::Option<Sender>,
+    #[prost(enumeration = "super::super::v1::CallerOrder", tag = "2")]
+    pub order: i32,
+}
+/// One member's part of a ClusterTopResponse.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerRecords {
+    #[prost(message, repeated, tag = "1")]
+    pub callers: ::prost::alloc::vec::Vec<CallerRecord>,
+    #[prost(uint64, tag = "2")]
+    pub window_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    #[prost(uint64, tag = "4")]
+    pub missed_requests_max: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerRecord {
+    #[prost(message, optional, tag = "1")]
+    pub load: ::core::option::Option<super::super::v1::CallerLoad>,
+    /// The lowest ids of the caller's sessions, ascending. They show how many of the sessions another
+    /// member has counted too.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub session_ids: ::prost::alloc::vec::Vec<u64>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindHoldsRequest {
     #[prost(message, optional, tag = "1")]
@@ -1291,6 +1319,25 @@ pub mod peer_client {
             );
             self.inner.unary(request.into_request(), path, codec).await
         }
+        pub async fn list_callers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCallersRequest>,
+        ) -> Result<tonic::Response<super::CallerRecords>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.peer.v1.Peer/ListCallers",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1375,6 +1422,10 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::FindHoldsRequest>,
         ) -> Result<tonic::Response<super::LockRecords>, tonic::Status>;
+        async fn list_callers(
+            &self,
+            request: tonic::Request<super::ListCallersRequest>,
+        ) -> Result<tonic::Response<super::CallerRecords>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServer<T: Peer, F> {
@@ -1779,6 +1830,29 @@ pub mod peer_server {
                             });
                         let response: tonic::Response<_> = (*inner)
                             .find_holds(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.peer.v1.Peer/ListCallers" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::ListCallersRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .list_callers(request)
                             .await?;
                         Ok(
                             response

@@ -517,6 +517,138 @@ pub struct ClusterBackupResponse {
     #[prost(bool, tag = "6")]
     pub complete: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterTopRequest {
+    #[prost(enumeration = "CallerOrder", tag = "1")]
+    pub order: i32,
+    /// 1 to 500; 0 means 500.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterTopResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub callers: ::prost::alloc::vec::Vec<CallerLoad>,
+    /// Whether there are callers beyond the limit.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The time that the counts cover: 55 to 60 s, unless all members have just started.
+    #[prost(uint64, tag = "4")]
+    pub window_ms: u64,
+    /// The requests of all callers, listed or not.
+    #[prost(uint64, tag = "5")]
+    pub requests: u64,
+    /// 0 if the counts are exact. Otherwise a member had too many callers, and dropped the counts of
+    /// the quietest. Each caller may then have sent up to this many more requests, with their bytes
+    /// and refusals.
+    #[prost(uint64, tag = "6")]
+    pub missed_requests_max: u64,
+    /// The members that didn't answer. Their callers are missing.
+    #[prost(uint64, repeated, tag = "7")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// The members whose version counts no callers.
+    #[prost(uint64, repeated, tag = "8")]
+    pub older_members: ::prost::alloc::vec::Vec<u64>,
+}
+/// The load that one user causes from one address.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallerLoad {
+    /// `user`, `anonymous`, `machine` (a machine token) or `rejected` (invalid credentials).
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// Empty unless `identity` is `user`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The IP address that the connections come from, which may be a proxy's.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The requests that have ended. Each renewal message and each new watch on a stream is one.
+    #[prost(uint64, tag = "4")]
+    pub requests: u64,
+    /// The requests that ended with an error other than a timeout or a cancellation.
+    #[prost(uint64, tag = "5")]
+    pub refusals: u64,
+    /// The bytes from and to the caller, without TLS and HTTP's headers.
+    #[prost(uint64, tag = "6")]
+    pub bytes_in: u64,
+    #[prost(uint64, tag = "7")]
+    pub bytes_out: u64,
+    /// The watches that are open now.
+    #[prost(uint64, tag = "8")]
+    pub watches: u64,
+    /// The live sessions that the caller has opened or renewed. An estimate if it has used over 100
+    /// sessions at one member, and some at another.
+    #[prost(uint64, tag = "9")]
+    pub sessions: u64,
+    /// The most frequent calls, busiest first. Their counts are estimates from a sample.
+    #[prost(message, repeated, tag = "10")]
+    pub calls: ::prost::alloc::vec::Vec<CallCount>,
+    /// The most frequent prefixes, busiest first. Their counts are estimates from a sample.
+    #[prost(message, repeated, tag = "11")]
+    pub prefixes: ::prost::alloc::vec::Vec<PrefixCount>,
+    /// The members that the caller has used.
+    #[prost(uint64, repeated, tag = "12")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallCount {
+    /// As the labels `door` and `method` of the metric `ringfence_requests_total`.
+    #[prost(string, tag = "1")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+}
+/// A request counts for the prefix of its first key or lock name, up to the last `/` or `:`. Rare
+/// prefixes count for a shorter one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixCount {
+    /// Empty for the rest, which includes the prefixes that the reader may not read.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub requests: u64,
+}
+/// The figure by which callers are sorted, greatest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CallerOrder {
+    Requests = 0,
+    Refusals = 1,
+    /// The sum of both directions.
+    Bytes = 2,
+    Watches = 3,
+    Sessions = 4,
+}
+impl CallerOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Requests => "CALLER_ORDER_REQUESTS",
+            Self::Refusals => "CALLER_ORDER_REFUSALS",
+            Self::Bytes => "CALLER_ORDER_BYTES",
+            Self::Watches => "CALLER_ORDER_WATCHES",
+            Self::Sessions => "CALLER_ORDER_SESSIONS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CALLER_ORDER_REQUESTS" => Some(Self::Requests),
+            "CALLER_ORDER_REFUSALS" => Some(Self::Refusals),
+            "CALLER_ORDER_BYTES" => Some(Self::Bytes),
+            "CALLER_ORDER_WATCHES" => Some(Self::Watches),
+            "CALLER_ORDER_SESSIONS" => Some(Self::Sessions),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(unused_variables, dead_code, missing_docs)]
@@ -753,6 +885,23 @@ pub mod cluster_client {
             );
             self.inner.unary(request.into_request(), path, codec).await
         }
+        pub async fn top(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClusterTopRequest>,
+        ) -> Result<tonic::Response<super::ClusterTopResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Cluster/Top");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
         pub async fn heartbeats(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterHeartbeatsRequest>,
@@ -839,6 +988,10 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ClusterFileChecksRequest>,
         ) -> Result<tonic::Response<super::ClusterFileChecksResponse>, tonic::Status>;
+        async fn top(
+            &self,
+            request: tonic::Request<super::ClusterTopRequest>,
+        ) -> Result<tonic::Response<super::ClusterTopResponse>, tonic::Status>;
         type HeartbeatsStream: Stream<
                 Item = Result<super::ClusterHeartbeatsResponse, tonic::Status>,
             >
@@ -1118,6 +1271,27 @@ pub mod cluster_server {
                         let response: tonic::Response<_> = (*inner)
                             .file_checks(request)
                             .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Cluster/Top" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::ClusterTopRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).top(request).await?;
                         Ok(
                             response
                                 .map(|msg| {

@@ -118,6 +118,7 @@ impl Http2 {
             is_unary: |_| false,
             requests,
             identify: std::sync::Arc::new(|_| Box::new(|_| ())),
+            refused: |_| (),
         };
         tokio::spawn(serve(port, answers, |_, _| async {}, Stopping::new()));
         let mut client = Self(TcpStream::connect(address).await.unwrap());

@@ -46,6 +46,11 @@ impl Outcome {
         }
     }
 
+    /// Takes any error for a refusal.
+    pub fn of_result<T, E>(result: &Result<T, E>) -> Self {
+        if result.is_ok() { Self::Ok } else { Self::Refused }
+    }
+
     /// Converts an HTTP status code.
     pub fn of_http(status: u16) -> Self {
         match status {

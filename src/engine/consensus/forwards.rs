@@ -2,7 +2,7 @@
 
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{
-    peer::{HoldSearch, LockRecords, Report},
+    peer::{CallerRecords, HoldSearch, LockRecords, Report},
     v1,
 };
 
@@ -45,6 +45,11 @@ pub trait Forwards: Send + Sync + 'static {
     /// Searches this member's lock history.
     async fn find_holds(&self, _search: HoldSearch) -> LockRecords {
         LockRecords::default()
+    }
+
+    /// Lists this member's busiest callers.
+    async fn list_callers(&self, _order: v1::CallerOrder) -> CallerRecords {
+        CallerRecords::default()
     }
 
     /// Notifies the service that the leader of `term` has begun to transfer its leadership.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError, Ticket};
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{
-    peer::{HoldSearch, LockRecords, Report},
+    peer::{CallerRecords, HoldSearch, LockRecords, Report},
     v1,
 };
 
@@ -70,6 +70,10 @@ impl Forwards for Forwarded {
     async fn find_holds(&self, search: HoldSearch) -> LockRecords {
         let history = self.history.clone();
         ringfence_replica::blocking(move || history.find(&search)).await.unwrap_or_default()
+    }
+
+    async fn list_callers(&self, order: v1::CallerOrder) -> CallerRecords {
+        self.history.callers.clone().records(self.proposer.inner.replica.clone(), order).await
     }
 
     fn handover_began(&self, term: u64) {

@@ -20,7 +20,7 @@
 //! | [`reader`] | Waits until the replica is fresh enough for a read |
 //! | [`proposer`] | Carries a write from any member to the leader's log |
 //! | [`limits`] | Bounds time, queues and memory |
-//! | `telemetry` | Traces requests, and logs slow ones |
+//! | `telemetry` | Traces requests, logs slow ones, and counts each caller's load |
 //!
 //! **A write.** A protocol gives a command to [`Service::write`], and the proposer puts the command
 //! into a batch. A follower forwards the batch to the leader. The leader stamps the batch with the
@@ -67,11 +67,12 @@ pub use cluster::exposure::Exposure;
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
-pub use observe::{description::Described, lock_history, lock_keys};
+pub use observe::{description::Described, lock_history, lock_keys, top};
 pub use proposer::{Interest, Patience};
 pub use remark::Remark;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
+pub use telemetry::callers::{Meter, OpenWatch};
 
 // Aliases for the modules' former names, which released programs import.
 pub use access::{audit, authorization, identity, issuer, quotas};

@@ -20,6 +20,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// The figure by which callers are sorted, greatest first.
+type CallerOrder int32
+
+const (
+	CallerOrder_CALLER_ORDER_REQUESTS CallerOrder = 0
+	CallerOrder_CALLER_ORDER_REFUSALS CallerOrder = 1
+	// The sum of both directions.
+	CallerOrder_CALLER_ORDER_BYTES    CallerOrder = 2
+	CallerOrder_CALLER_ORDER_WATCHES  CallerOrder = 3
+	CallerOrder_CALLER_ORDER_SESSIONS CallerOrder = 4
+)
+
+// Enum value maps for CallerOrder.
+var (
+	CallerOrder_name = map[int32]string{
+		0: "CALLER_ORDER_REQUESTS",
+		1: "CALLER_ORDER_REFUSALS",
+		2: "CALLER_ORDER_BYTES",
+		3: "CALLER_ORDER_WATCHES",
+		4: "CALLER_ORDER_SESSIONS",
+	}
+	CallerOrder_value = map[string]int32{
+		"CALLER_ORDER_REQUESTS": 0,
+		"CALLER_ORDER_REFUSALS": 1,
+		"CALLER_ORDER_BYTES":    2,
+		"CALLER_ORDER_WATCHES":  3,
+		"CALLER_ORDER_SESSIONS": 4,
+	}
+)
+
+func (x CallerOrder) Enum() *CallerOrder {
+	p := new(CallerOrder)
+	*p = x
+	return p
+}
+
+func (x CallerOrder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CallerOrder) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringfence_v1_cluster_proto_enumTypes[0].Descriptor()
+}
+
+func (CallerOrder) Type() protoreflect.EnumType {
+	return &file_ringfence_v1_cluster_proto_enumTypes[0]
+}
+
+func (x CallerOrder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CallerOrder.Descriptor instead.
+func (CallerOrder) EnumDescriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
 type ClusterStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Return only this member's status, without asking the others.
@@ -1567,6 +1624,428 @@ func (x *ClusterBackupResponse) GetComplete() bool {
 	return false
 }
 
+type ClusterTopRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Order CallerOrder            `protobuf:"varint,1,opt,name=order,proto3,enum=ringfence.v1.CallerOrder" json:"order,omitempty"`
+	// 1 to 500; 0 means 500.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterTopRequest) Reset() {
+	*x = ClusterTopRequest{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterTopRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterTopRequest) ProtoMessage() {}
+
+func (x *ClusterTopRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterTopRequest.ProtoReflect.Descriptor instead.
+func (*ClusterTopRequest) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ClusterTopRequest) GetOrder() CallerOrder {
+	if x != nil {
+		return x.Order
+	}
+	return CallerOrder_CALLER_ORDER_REQUESTS
+}
+
+func (x *ClusterTopRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ClusterTopResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Header  *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Callers []*CallerLoad          `protobuf:"bytes,2,rep,name=callers,proto3" json:"callers,omitempty"`
+	// Whether there are callers beyond the limit.
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// The time that the counts cover: 55 to 60 s, unless all members have just started.
+	WindowMs uint64 `protobuf:"varint,4,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
+	// The requests of all callers, listed or not.
+	Requests uint64 `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	// 0 if the counts are exact. Otherwise a member had too many callers, and dropped the counts of
+	// the quietest. Each caller may then have sent up to this many more requests, with their bytes
+	// and refusals.
+	MissedRequestsMax uint64 `protobuf:"varint,6,opt,name=missed_requests_max,json=missedRequestsMax,proto3" json:"missed_requests_max,omitempty"`
+	// The members that didn't answer. Their callers are missing.
+	SilentMembers []uint64 `protobuf:"varint,7,rep,packed,name=silent_members,json=silentMembers,proto3" json:"silent_members,omitempty"`
+	// The members whose version counts no callers.
+	OlderMembers  []uint64 `protobuf:"varint,8,rep,packed,name=older_members,json=olderMembers,proto3" json:"older_members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterTopResponse) Reset() {
+	*x = ClusterTopResponse{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterTopResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterTopResponse) ProtoMessage() {}
+
+func (x *ClusterTopResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterTopResponse.ProtoReflect.Descriptor instead.
+func (*ClusterTopResponse) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ClusterTopResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ClusterTopResponse) GetCallers() []*CallerLoad {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+func (x *ClusterTopResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ClusterTopResponse) GetWindowMs() uint64 {
+	if x != nil {
+		return x.WindowMs
+	}
+	return 0
+}
+
+func (x *ClusterTopResponse) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *ClusterTopResponse) GetMissedRequestsMax() uint64 {
+	if x != nil {
+		return x.MissedRequestsMax
+	}
+	return 0
+}
+
+func (x *ClusterTopResponse) GetSilentMembers() []uint64 {
+	if x != nil {
+		return x.SilentMembers
+	}
+	return nil
+}
+
+func (x *ClusterTopResponse) GetOlderMembers() []uint64 {
+	if x != nil {
+		return x.OlderMembers
+	}
+	return nil
+}
+
+// The load that one user causes from one address.
+type CallerLoad struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `user`, `anonymous`, `machine` (a machine token) or `rejected` (invalid credentials).
+	Identity string `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	// Empty unless `identity` is `user`.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// The IP address that the connections come from, which may be a proxy's.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The requests that have ended. Each renewal message and each new watch on a stream is one.
+	Requests uint64 `protobuf:"varint,4,opt,name=requests,proto3" json:"requests,omitempty"`
+	// The requests that ended with an error other than a timeout or a cancellation.
+	Refusals uint64 `protobuf:"varint,5,opt,name=refusals,proto3" json:"refusals,omitempty"`
+	// The bytes from and to the caller, without TLS and HTTP's headers.
+	BytesIn  uint64 `protobuf:"varint,6,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	BytesOut uint64 `protobuf:"varint,7,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	// The watches that are open now.
+	Watches uint64 `protobuf:"varint,8,opt,name=watches,proto3" json:"watches,omitempty"`
+	// The live sessions that the caller has opened or renewed. An estimate if it has used over 100
+	// sessions at one member, and some at another.
+	Sessions uint64 `protobuf:"varint,9,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	// The most frequent calls, busiest first. Their counts are estimates from a sample.
+	Calls []*CallCount `protobuf:"bytes,10,rep,name=calls,proto3" json:"calls,omitempty"`
+	// The most frequent prefixes, busiest first. Their counts are estimates from a sample.
+	Prefixes []*PrefixCount `protobuf:"bytes,11,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	// The members that the caller has used.
+	Members       []uint64 `protobuf:"varint,12,rep,packed,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerLoad) Reset() {
+	*x = CallerLoad{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerLoad) ProtoMessage() {}
+
+func (x *CallerLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerLoad.ProtoReflect.Descriptor instead.
+func (*CallerLoad) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CallerLoad) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *CallerLoad) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *CallerLoad) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *CallerLoad) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetRefusals() uint64 {
+	if x != nil {
+		return x.Refusals
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetBytesIn() uint64 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetBytesOut() uint64 {
+	if x != nil {
+		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetWatches() uint64 {
+	if x != nil {
+		return x.Watches
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *CallerLoad) GetCalls() []*CallCount {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *CallerLoad) GetPrefixes() []*PrefixCount {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+func (x *CallerLoad) GetMembers() []uint64 {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+type CallCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As the labels `door` and `method` of the metric `ringfence_requests_total`.
+	Protocol      string `protobuf:"bytes,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Method        string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	Requests      uint64 `protobuf:"varint,3,opt,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallCount) Reset() {
+	*x = CallCount{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallCount) ProtoMessage() {}
+
+func (x *CallCount) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
+func (*CallCount) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CallCount) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *CallCount) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *CallCount) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+// A request counts for the prefix of its first key or lock name, up to the last `/` or `:`. Rare
+// prefixes count for a shorter one.
+type PrefixCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for the rest, which includes the prefixes that the reader may not read.
+	Prefix        []byte `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Requests      uint64 `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixCount) Reset() {
+	*x = PrefixCount{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixCount) ProtoMessage() {}
+
+func (x *PrefixCount) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixCount.ProtoReflect.Descriptor instead.
+func (*PrefixCount) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *PrefixCount) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *PrefixCount) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
 var File_ringfence_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_ringfence_v1_cluster_proto_rawDesc = "" +
@@ -1693,7 +2172,47 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x1a\n" +
 	"\bsessions\x18\x05 \x01(\x04R\bsessions\x12\x1a\n" +
-	"\bcomplete\x18\x06 \x01(\bR\bcomplete2\x92\a\n" +
+	"\bcomplete\x18\x06 \x01(\bR\bcomplete\"Z\n" +
+	"\x11ClusterTopRequest\x12/\n" +
+	"\x05order\x18\x01 \x01(\x0e2\x19.ringfence.v1.CallerOrderR\x05order\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xc7\x02\n" +
+	"\x12ClusterTopResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x122\n" +
+	"\acallers\x18\x02 \x03(\v2\x18.ringfence.v1.CallerLoadR\acallers\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1b\n" +
+	"\twindow_ms\x18\x04 \x01(\x04R\bwindowMs\x12\x1a\n" +
+	"\brequests\x18\x05 \x01(\x04R\brequests\x12.\n" +
+	"\x13missed_requests_max\x18\x06 \x01(\x04R\x11missedRequestsMax\x12%\n" +
+	"\x0esilent_members\x18\a \x03(\x04R\rsilentMembers\x12#\n" +
+	"\rolder_members\x18\b \x03(\x04R\folderMembers\"\xfc\x02\n" +
+	"\n" +
+	"CallerLoad\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1a\n" +
+	"\brequests\x18\x04 \x01(\x04R\brequests\x12\x1a\n" +
+	"\brefusals\x18\x05 \x01(\x04R\brefusals\x12\x19\n" +
+	"\bbytes_in\x18\x06 \x01(\x04R\abytesIn\x12\x1b\n" +
+	"\tbytes_out\x18\a \x01(\x04R\bbytesOut\x12\x18\n" +
+	"\awatches\x18\b \x01(\x04R\awatches\x12\x1a\n" +
+	"\bsessions\x18\t \x01(\x04R\bsessions\x12-\n" +
+	"\x05calls\x18\n" +
+	" \x03(\v2\x17.ringfence.v1.CallCountR\x05calls\x125\n" +
+	"\bprefixes\x18\v \x03(\v2\x19.ringfence.v1.PrefixCountR\bprefixes\x12\x18\n" +
+	"\amembers\x18\f \x03(\x04R\amembers\"[\n" +
+	"\tCallCount\x12\x1a\n" +
+	"\bprotocol\x18\x01 \x01(\tR\bprotocol\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1a\n" +
+	"\brequests\x18\x03 \x01(\x04R\brequests\"A\n" +
+	"\vPrefixCount\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1a\n" +
+	"\brequests\x18\x02 \x01(\x04R\brequests*\x90\x01\n" +
+	"\vCallerOrder\x12\x19\n" +
+	"\x15CALLER_ORDER_REQUESTS\x10\x00\x12\x19\n" +
+	"\x15CALLER_ORDER_REFUSALS\x10\x01\x12\x16\n" +
+	"\x12CALLER_ORDER_BYTES\x10\x02\x12\x18\n" +
+	"\x14CALLER_ORDER_WATCHES\x10\x03\x12\x19\n" +
+	"\x15CALLER_ORDER_SESSIONS\x10\x042\xdc\a\n" +
 	"\aCluster\x12Q\n" +
 	"\x06Status\x12\".ringfence.v1.ClusterStatusRequest\x1a#.ringfence.v1.ClusterStatusResponse\x12T\n" +
 	"\aMembers\x12#.ringfence.v1.ClusterMembersRequest\x1a$.ringfence.v1.ClusterMembersResponse\x12Z\n" +
@@ -1705,7 +2224,8 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06Backup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12X\n" +
 	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12]\n" +
 	"\n" +
-	"FileChecks\x12&.ringfence.v1.ClusterFileChecksRequest\x1a'.ringfence.v1.ClusterFileChecksResponse\x12_\n" +
+	"FileChecks\x12&.ringfence.v1.ClusterFileChecksRequest\x1a'.ringfence.v1.ClusterFileChecksResponse\x12H\n" +
+	"\x03Top\x12\x1f.ringfence.v1.ClusterTopRequest\x1a .ringfence.v1.ClusterTopResponse\x12_\n" +
 	"\n" +
 	"Heartbeats\x12&.ringfence.v1.ClusterHeartbeatsRequest\x1a'.ringfence.v1.ClusterHeartbeatsResponse0\x01B\rZ\v./ringfenceb\x06proto3"
 
@@ -1721,70 +2241,84 @@ func file_ringfence_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_cluster_proto_rawDescData
 }
 
-var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_ringfence_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_ringfence_v1_cluster_proto_goTypes = []any{
-	(*ClusterStatusRequest)(nil),          // 0: ringfence.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),         // 1: ringfence.v1.ClusterStatusResponse
-	(*MemberStatus)(nil),                  // 2: ringfence.v1.MemberStatus
-	(*PeerLink)(nil),                      // 3: ringfence.v1.PeerLink
-	(*Alarm)(nil),                         // 4: ringfence.v1.Alarm
-	(*ClusterFileChecksRequest)(nil),      // 5: ringfence.v1.ClusterFileChecksRequest
-	(*ClusterFileChecksResponse)(nil),     // 6: ringfence.v1.ClusterFileChecksResponse
-	(*FileChecks)(nil),                    // 7: ringfence.v1.FileChecks
-	(*Member)(nil),                        // 8: ringfence.v1.Member
-	(*ClusterMembersRequest)(nil),         // 9: ringfence.v1.ClusterMembersRequest
-	(*ClusterMembersResponse)(nil),        // 10: ringfence.v1.ClusterMembersResponse
-	(*ClusterHeartbeatsRequest)(nil),      // 11: ringfence.v1.ClusterHeartbeatsRequest
-	(*ClusterHeartbeatsResponse)(nil),     // 12: ringfence.v1.ClusterHeartbeatsResponse
-	(*ClusterAddLearnerRequest)(nil),      // 13: ringfence.v1.ClusterAddLearnerRequest
-	(*ClusterPromoteRequest)(nil),         // 14: ringfence.v1.ClusterPromoteRequest
-	(*ClusterRemoveRequest)(nil),          // 15: ringfence.v1.ClusterRemoveRequest
-	(*ClusterTransferLeaderRequest)(nil),  // 16: ringfence.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 17: ringfence.v1.ClusterTransferLeaderResponse
-	(*ClusterBackupRequest)(nil),          // 18: ringfence.v1.ClusterBackupRequest
-	(*ClusterBackupResponse)(nil),         // 19: ringfence.v1.ClusterBackupResponse
-	(*ResponseHeader)(nil),                // 20: ringfence.v1.ResponseHeader
-	(Consistency)(0),                      // 21: ringfence.v1.Consistency
+	(CallerOrder)(0),                      // 0: ringfence.v1.CallerOrder
+	(*ClusterStatusRequest)(nil),          // 1: ringfence.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),         // 2: ringfence.v1.ClusterStatusResponse
+	(*MemberStatus)(nil),                  // 3: ringfence.v1.MemberStatus
+	(*PeerLink)(nil),                      // 4: ringfence.v1.PeerLink
+	(*Alarm)(nil),                         // 5: ringfence.v1.Alarm
+	(*ClusterFileChecksRequest)(nil),      // 6: ringfence.v1.ClusterFileChecksRequest
+	(*ClusterFileChecksResponse)(nil),     // 7: ringfence.v1.ClusterFileChecksResponse
+	(*FileChecks)(nil),                    // 8: ringfence.v1.FileChecks
+	(*Member)(nil),                        // 9: ringfence.v1.Member
+	(*ClusterMembersRequest)(nil),         // 10: ringfence.v1.ClusterMembersRequest
+	(*ClusterMembersResponse)(nil),        // 11: ringfence.v1.ClusterMembersResponse
+	(*ClusterHeartbeatsRequest)(nil),      // 12: ringfence.v1.ClusterHeartbeatsRequest
+	(*ClusterHeartbeatsResponse)(nil),     // 13: ringfence.v1.ClusterHeartbeatsResponse
+	(*ClusterAddLearnerRequest)(nil),      // 14: ringfence.v1.ClusterAddLearnerRequest
+	(*ClusterPromoteRequest)(nil),         // 15: ringfence.v1.ClusterPromoteRequest
+	(*ClusterRemoveRequest)(nil),          // 16: ringfence.v1.ClusterRemoveRequest
+	(*ClusterTransferLeaderRequest)(nil),  // 17: ringfence.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 18: ringfence.v1.ClusterTransferLeaderResponse
+	(*ClusterBackupRequest)(nil),          // 19: ringfence.v1.ClusterBackupRequest
+	(*ClusterBackupResponse)(nil),         // 20: ringfence.v1.ClusterBackupResponse
+	(*ClusterTopRequest)(nil),             // 21: ringfence.v1.ClusterTopRequest
+	(*ClusterTopResponse)(nil),            // 22: ringfence.v1.ClusterTopResponse
+	(*CallerLoad)(nil),                    // 23: ringfence.v1.CallerLoad
+	(*CallCount)(nil),                     // 24: ringfence.v1.CallCount
+	(*PrefixCount)(nil),                   // 25: ringfence.v1.PrefixCount
+	(*ResponseHeader)(nil),                // 26: ringfence.v1.ResponseHeader
+	(Consistency)(0),                      // 27: ringfence.v1.Consistency
 }
 var file_ringfence_v1_cluster_proto_depIdxs = []int32{
-	20, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
-	2,  // 1: ringfence.v1.ClusterStatusResponse.members:type_name -> ringfence.v1.MemberStatus
-	8,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
-	4,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
-	3,  // 4: ringfence.v1.MemberStatus.links:type_name -> ringfence.v1.PeerLink
-	20, // 5: ringfence.v1.ClusterFileChecksResponse.header:type_name -> ringfence.v1.ResponseHeader
-	7,  // 6: ringfence.v1.ClusterFileChecksResponse.members:type_name -> ringfence.v1.FileChecks
-	21, // 7: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
-	20, // 8: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
-	8,  // 9: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
-	20, // 10: ringfence.v1.ClusterHeartbeatsResponse.header:type_name -> ringfence.v1.ResponseHeader
-	20, // 11: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
-	20, // 12: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 13: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
-	9,  // 14: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
-	13, // 15: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
-	14, // 16: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
-	15, // 17: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
-	16, // 18: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
-	18, // 19: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
-	18, // 20: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
-	5,  // 21: ringfence.v1.Cluster.FileChecks:input_type -> ringfence.v1.ClusterFileChecksRequest
-	11, // 22: ringfence.v1.Cluster.Heartbeats:input_type -> ringfence.v1.ClusterHeartbeatsRequest
-	1,  // 23: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
-	10, // 24: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 25: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 26: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
-	10, // 27: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
-	17, // 28: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
-	19, // 29: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
-	19, // 30: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
-	6,  // 31: ringfence.v1.Cluster.FileChecks:output_type -> ringfence.v1.ClusterFileChecksResponse
-	12, // 32: ringfence.v1.Cluster.Heartbeats:output_type -> ringfence.v1.ClusterHeartbeatsResponse
-	23, // [23:33] is the sub-list for method output_type
-	13, // [13:23] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	26, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
+	3,  // 1: ringfence.v1.ClusterStatusResponse.members:type_name -> ringfence.v1.MemberStatus
+	9,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
+	5,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
+	4,  // 4: ringfence.v1.MemberStatus.links:type_name -> ringfence.v1.PeerLink
+	26, // 5: ringfence.v1.ClusterFileChecksResponse.header:type_name -> ringfence.v1.ResponseHeader
+	8,  // 6: ringfence.v1.ClusterFileChecksResponse.members:type_name -> ringfence.v1.FileChecks
+	27, // 7: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
+	26, // 8: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
+	9,  // 9: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
+	26, // 10: ringfence.v1.ClusterHeartbeatsResponse.header:type_name -> ringfence.v1.ResponseHeader
+	26, // 11: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
+	26, // 12: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 13: ringfence.v1.ClusterTopRequest.order:type_name -> ringfence.v1.CallerOrder
+	26, // 14: ringfence.v1.ClusterTopResponse.header:type_name -> ringfence.v1.ResponseHeader
+	23, // 15: ringfence.v1.ClusterTopResponse.callers:type_name -> ringfence.v1.CallerLoad
+	24, // 16: ringfence.v1.CallerLoad.calls:type_name -> ringfence.v1.CallCount
+	25, // 17: ringfence.v1.CallerLoad.prefixes:type_name -> ringfence.v1.PrefixCount
+	1,  // 18: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
+	10, // 19: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
+	14, // 20: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
+	15, // 21: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
+	16, // 22: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
+	17, // 23: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
+	19, // 24: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
+	19, // 25: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
+	6,  // 26: ringfence.v1.Cluster.FileChecks:input_type -> ringfence.v1.ClusterFileChecksRequest
+	21, // 27: ringfence.v1.Cluster.Top:input_type -> ringfence.v1.ClusterTopRequest
+	12, // 28: ringfence.v1.Cluster.Heartbeats:input_type -> ringfence.v1.ClusterHeartbeatsRequest
+	2,  // 29: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
+	11, // 30: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
+	11, // 31: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
+	11, // 32: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
+	11, // 33: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
+	18, // 34: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
+	20, // 35: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
+	20, // 36: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
+	7,  // 37: ringfence.v1.Cluster.FileChecks:output_type -> ringfence.v1.ClusterFileChecksResponse
+	22, // 38: ringfence.v1.Cluster.Top:output_type -> ringfence.v1.ClusterTopResponse
+	13, // 39: ringfence.v1.Cluster.Heartbeats:output_type -> ringfence.v1.ClusterHeartbeatsResponse
+	29, // [29:40] is the sub-list for method output_type
+	18, // [18:29] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_cluster_proto_init() }
@@ -1799,13 +2333,14 @@ func file_ringfence_v1_cluster_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_cluster_proto_rawDesc), len(file_ringfence_v1_cluster_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   20,
+			NumEnums:      1,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_ringfence_v1_cluster_proto_goTypes,
 		DependencyIndexes: file_ringfence_v1_cluster_proto_depIdxs,
+		EnumInfos:         file_ringfence_v1_cluster_proto_enumTypes,
 		MessageInfos:      file_ringfence_v1_cluster_proto_msgTypes,
 	}.Build()
 	File_ringfence_v1_cluster_proto = out.File

@@ -27,6 +27,7 @@ const (
 	Cluster_Backup_FullMethodName         = "/ringfence.v1.Cluster/Backup"
 	Cluster_StaleBackup_FullMethodName    = "/ringfence.v1.Cluster/StaleBackup"
 	Cluster_FileChecks_FullMethodName     = "/ringfence.v1.Cluster/FileChecks"
+	Cluster_Top_FullMethodName            = "/ringfence.v1.Cluster/Top"
 	Cluster_Heartbeats_FullMethodName     = "/ringfence.v1.Cluster/Heartbeats"
 )
 
@@ -66,6 +67,10 @@ type ClusterClient interface {
 	// Says when each member last checked its files, and what it found. The other members' figures
 	// are about a second old. It never waits for a leader.
 	FileChecks(ctx context.Context, in *ClusterFileChecksRequest, opts ...grpc.CallOption) (*ClusterFileChecksResponse, error)
+	// Lists the busiest callers of the last minute, on all members that answer within a second. It
+	// needs no leader. With roles on, the caller must be an admin. Members before version 0.9.0
+	// answer UNIMPLEMENTED. Errors: LIMIT_EXCEEDED.
+	Top(ctx context.Context, in *ClusterTopRequest, opts ...grpc.CallOption) (*ClusterTopResponse, error)
 	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
 	// majority and has applied what is committed. A client that waits or watches here opens one such
 	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
@@ -189,6 +194,16 @@ func (c *clusterClient) FileChecks(ctx context.Context, in *ClusterFileChecksReq
 	return out, nil
 }
 
+func (c *clusterClient) Top(ctx context.Context, in *ClusterTopRequest, opts ...grpc.CallOption) (*ClusterTopResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterTopResponse)
+	err := c.cc.Invoke(ctx, Cluster_Top_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) Heartbeats(ctx context.Context, in *ClusterHeartbeatsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterHeartbeatsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Cluster_ServiceDesc.Streams[2], Cluster_Heartbeats_FullMethodName, cOpts...)
@@ -244,6 +259,10 @@ type ClusterServer interface {
 	// Says when each member last checked its files, and what it found. The other members' figures
 	// are about a second old. It never waits for a leader.
 	FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error)
+	// Lists the busiest callers of the last minute, on all members that answer within a second. It
+	// needs no leader. With roles on, the caller must be an admin. Members before version 0.9.0
+	// answer UNIMPLEMENTED. Errors: LIMIT_EXCEEDED.
+	Top(context.Context, *ClusterTopRequest) (*ClusterTopResponse, error)
 	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
 	// majority and has applied what is committed. A client that waits or watches here opens one such
 	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
@@ -285,6 +304,9 @@ func (UnimplementedClusterServer) StaleBackup(*ClusterBackupRequest, grpc.Server
 }
 func (UnimplementedClusterServer) FileChecks(context.Context, *ClusterFileChecksRequest) (*ClusterFileChecksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FileChecks not implemented")
+}
+func (UnimplementedClusterServer) Top(context.Context, *ClusterTopRequest) (*ClusterTopResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Top not implemented")
 }
 func (UnimplementedClusterServer) Heartbeats(*ClusterHeartbeatsRequest, grpc.ServerStreamingServer[ClusterHeartbeatsResponse]) error {
 	return status.Error(codes.Unimplemented, "method Heartbeats not implemented")
@@ -458,6 +480,24 @@ func _Cluster_FileChecks_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Top_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterTopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Top(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Top_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Top(ctx, req.(*ClusterTopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_Heartbeats_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ClusterHeartbeatsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -503,6 +543,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FileChecks",
 			Handler:    _Cluster_FileChecks_Handler,
+		},
+		{
+			MethodName: "Top",
+			Handler:    _Cluster_Top_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -10,6 +10,7 @@ use ringfence_listen::describe_caller;
 use ringfence_service::{
     Freshness, Service, ServiceError,
     authorization::{SessionIds, SessionTerm, SessionTermAnswer},
+    metrics::{ETCD, Outcome},
     streams::{RenewalMessage, RenewalStream},
 };
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -161,7 +162,9 @@ async fn renew(
     let mut renewed = renew_all(service, ids).await.into_iter();
     let answer = |asked: Result<pb::LeaseKeepAliveRequest, Status>| {
         let id = asked?.id;
-        let ttl_ms = known(id).and_then(|_| renewed.next()).transpose()?.flatten();
+        let renewal = known(id).and_then(|_| renewed.next()).transpose();
+        service.meter().count(&ETCD, "Lease/LeaseKeepAlive", Outcome::of_result(&renewal));
+        let ttl_ms = renewal?.flatten();
         Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl_ms.map_or(0, seconds) })
     };
     asked.into_iter().map(answer).collect()

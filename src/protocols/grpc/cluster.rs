@@ -10,6 +10,7 @@ use ringfence_service::{
     account::{id_of, member},
     members::Members,
     streams::HeartbeatStream,
+    top,
 };
 use tonic::{Request, Response, Status};
 
@@ -98,6 +99,13 @@ impl cluster_server::Cluster for Cluster {
     async fn file_checks(&self, _: Request<v1::ClusterFileChecksRequest>) -> Reply<v1::ClusterFileChecksResponse> {
         let members = self.members.file_checks().into_values().collect();
         Ok(Response::new(v1::ClusterFileChecksResponse { header: header(&self.service, 0), members }))
+    }
+
+    async fn top(&self, request: Request<v1::ClusterTopRequest>) -> Reply<v1::ClusterTopResponse> {
+        let wanted = request.into_inner();
+        let limit = crate::convert_request::page(wanted.limit, top::CALLERS_MAX)?;
+        let answer = top::list(&self.service, &self.members, wanted.order(), limit).await.map_err(status)?;
+        Ok(Response::new(v1::ClusterTopResponse { header: header(&self.service, 0), ..answer }))
     }
 
     #[cfg(madsim)]

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use ringfence_core::{Claim, limits::RENEWALS_MAX, query::Sessions};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
+use ringfence_metrics::{GRPC, Outcome};
 use ringfence_proto::v1::{self, session_server};
 use ringfence_service::{Patience, Service, ServiceError, Until, streams::RenewalStream};
 use tokio::sync::mpsc;
@@ -148,7 +149,11 @@ async fn renewals(
             message = asked.next(), if open && waiting.len() < RENEWALS_WAITING_MAX => match message {
                 Some(Ok(request)) => {
                     let message = stream.arrived(request.session_ids.len());
-                    waiting.push(async move { renew(message.service(), request).await });
+                    waiting.push(async move {
+                        let answer = renew(message.service(), request).await;
+                        service.meter().count(&GRPC, "Session/Renew", Outcome::of_result(&answer));
+                        answer
+                    });
                 }
                 // If the connection is gone, this status is simply dropped.
                 Some(Err(status)) => return Some(requests_ended(status, MESSAGE_BYTES_MAX)),

@@ -5,7 +5,7 @@ use ringfence_core::{
     Compare, Op, OpReply, Put, PutEnd, Relation, Span, State, Target, Txn, TxnReply, limits::TXN_OPS_MAX,
 };
 use ringfence_service::{
-    Patience,
+    Meter, Patience,
     authorization::{Guarded, Need},
     upkeep,
 };
@@ -34,6 +34,16 @@ impl Draft {
 
     pub fn has(&self, kind: Kind) -> bool {
         self.outcomes.iter().any(|outcome| outcome.kind == kind)
+    }
+
+    /// Counts one key for each job. The draft doesn't know which job has used which key, so the
+    /// jobs share the keys evenly.
+    pub fn count_keys(&self, meter: &Meter) {
+        let keys = || self.seen.keys.keys().chain(&self.seen.lists).chain(&self.changed);
+        let count = self.seen.keys.len() + self.seen.lists.len() + self.changed.len();
+        for job in 0..self.outcomes.iter().filter(|outcome| outcome.kind != Kind::Local).count() {
+            meter.count_key(|| keys().nth(job.checked_rem(count)?));
+        }
     }
 
     /// How long the jobs wait on a member that is cut off: less, if they renew a short lease.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
-use ringfence_service::ReplyRoom;
+use ringfence_service::{Meter, ReplyRoom};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     time::timeout,
@@ -39,6 +39,8 @@ pub struct Socket {
     /// The bytes that the connection holds outside the input and output buffers. They also count
     /// against the member's limit on buffers.
     pub held: usize,
+    /// The meter of the user that the connection acts for now.
+    pub meter: Meter,
     input_ended: bool,
     /// `poll_closed` has read input that `poll_receive` hasn't reported yet.
     has_read_ahead: bool,
@@ -56,6 +58,7 @@ impl Socket {
             output,
             room: None,
             held: 0,
+            meter: Meter::default(),
             input_ended: false,
             has_read_ahead: false,
             all_buffered,
@@ -87,7 +90,9 @@ impl Socket {
         if !self.input_ended {
             shrink(&mut self.input);
             self.input.reserve(READ_BYTES);
-            self.input_ended = !matches!(ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context)), Ok(1..));
+            let received = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context)).unwrap_or(0);
+            self.meter.received(received);
+            self.input_ended = received == 0;
         }
         Poll::Ready(if self.input_ended { Err(Closed) } else { Ok(()) })
     }
@@ -133,6 +138,7 @@ impl Socket {
                 return Poll::Ready(Err(Closed));
             };
             self.output.advance(sent);
+            self.meter.sent(sent);
             self.room.iter().for_each(ReplyRoom::moved);
             shrink(&mut self.output);
         }

@@ -4,7 +4,12 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, Bytes};
 use ringfence_core::{Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, tree::NodeCount};
-use ringfence_service::{Patience, Service, ServiceError, proposer::wall_ms, writes::random_session_id};
+use ringfence_service::{
+    Patience, Service, ServiceError,
+    metrics::{Outcome, ZOOKEEPER},
+    proposer::wall_ms,
+    writes::random_session_id,
+};
 use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, peek_frame};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
@@ -69,6 +74,7 @@ pub async fn greet(
     let request = match timeout(GREETING_TIMEOUT, read_greeting(frontend, socket, address)).await.ok()?? {
         Greeting::Connect(request) => request,
         Greeting::Word(word) => {
+            service.meter().count(&ZOOKEEPER, "word", Outcome::Ok);
             socket.output.extend_from_slice(words::answer(&word, frontend, service).await.as_bytes());
             return None;
         }
@@ -84,6 +90,7 @@ pub async fn greet(
         () = client_left(socket) => return None,
         admitted = admit(frontend, service, &request, &password, address) => admitted,
     };
+    service.meter().count(&ZOOKEEPER, "connect", Outcome::of_result(&admitted));
     let (timeout_ms, session, password, read_only) = match &admitted {
         Ok(Admitted { client, .. }) => {
             (client.timeout.as_millis() as i32, client.session.0.cast_signed(), password, client.read_only)

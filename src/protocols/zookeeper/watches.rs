@@ -19,7 +19,7 @@ use ringfence_core::{
 };
 use ringfence_replica::Observer;
 use ringfence_service::{
-    Service,
+    OpenWatch, Service,
     metrics::{ZOOKEEPER_CONNECTIONS, ZOOKEEPER_WATCHES},
     quotas::WatchPlace,
 };
@@ -54,7 +54,7 @@ type Connections = BTreeSet<u64>;
 
 struct Watcher {
     client: Arc<Client>,
-    watches: ByPath<Option<Box<WatchPlace>>>,
+    watches: ByPath<(Option<Box<WatchPlace>>, OpenWatch)>,
     bytes: usize,
     /// The number of the last event sent to this client. This number keeps the client from getting
     /// an event twice when several of its watches match.
@@ -111,7 +111,7 @@ impl Table {
         }
         let place = service.count_watch().map_err(|_| Limit::WatchesOfUser)?.map(Box::new);
         let entry = self.paths[kind as usize].entry(path.into());
-        watcher.watches[kind as usize].insert(entry.key().clone(), place);
+        watcher.watches[kind as usize].insert(entry.key().clone(), (place, service.meter().open_watch()));
         entry.or_default().insert(connection);
         watcher.bytes += WATCH_BYTES + path.len();
         self.bytes += WATCH_BYTES + path.len();

@@ -1,6 +1,7 @@
 //! Authenticates each request once, for all protocols.
 
 use http::{HeaderMap, header::AUTHORIZATION};
+use parking_lot::Mutex;
 use ringfence_listen::{Connection, http::Identify};
 use ringfence_service::{Callers, Service};
 
@@ -18,8 +19,23 @@ pub fn connected(callers: &Callers, connection: &Connection) -> Service {
 pub fn identify(callers: &Callers, connection: &Connection) -> Identify {
     let connected = connected(callers, connection);
     let callers = callers.clone();
+    // Most connections have one token, and remembering it spares each request two shared locks.
+    let last = Mutex::new(None::<(String, Service)>);
+    let by_token = move |connected: &Service, token: &str| {
+        let mut last = last.lock();
+        if let Some((_, service)) = last.as_ref().filter(|(known, _)| known == token) {
+            return service.clone();
+        }
+        let service = callers.identify(connected, Some(token));
+        // A rejected token may yet become valid, as when its issuer's new key arrives.
+        if !service.meter().is_for_rejected() {
+            *last = Some((token.to_owned(), service.clone()));
+        }
+        service
+    };
     Box::new(move |head| {
-        head.extensions.insert(callers.identify(&connected, token(&head.headers)));
+        let service = token(&head.headers).map_or_else(|| connected.clone(), |token| by_token(&connected, token));
+        head.extensions.insert(service);
     })
 }
 

@@ -30,10 +30,12 @@ fn protocols(
 #[cfg(not(madsim))]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let ((cluster, etcd), callers) = (protocols(backend), backend.callers.clone());
+    callers.keep_ledger();
     let native = transport::calls(callers.anonymous(), cluster.clone(), &backend.readiness, closing.clone());
     let (requests, etcd) = (requests(backend, &etcd), ringfence_etcd::transport::calls(&etcd));
     let calls = move |mut request: http::Request<_>| {
         let ongoing = measured::Ongoing::call(callers.anonymous(), &mut request);
+        let request = ongoing.count_body(request);
         let is_etcd = ringfence_etcd::transport::is_served(request.uri().path());
         let interest = transport::interest_of(request.headers());
         let answer = interest.scope(if is_etcd { etcd(request) } else { native(request) });
@@ -48,7 +50,8 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     };
     let callers = backend.callers.clone();
     let identify = std::sync::Arc::new(move |connection: &_| identify(&callers, connection));
-    let answers = ringfence_listen::http::Answers { calls, requests, kind, is_unary, identify };
+    let answers =
+        ringfence_listen::http::Answers { calls, requests, kind, is_unary, identify, refused: measured::refused };
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
 }
 

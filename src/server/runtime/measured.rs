@@ -1,6 +1,6 @@
-//! Counts and times the client port's requests for the [metrics](ringfence_metrics) and for their
-//! [traces](ringfence_service::trace). Calls that arrive over a link are counted by the code that
-//! reads the link.
+//! Counts and times the client port's requests for the [metrics](ringfence_metrics), for their
+//! callers' [meters](Meter) and for their [traces](ringfence_service::trace). Calls that arrive
+//! over a link are counted by the code that reads the link.
 
 use std::{
     borrow::Cow,
@@ -10,16 +10,17 @@ use std::{
 };
 
 use axum::{
+    body::Bytes,
     extract::{Request, State},
     middleware::Next,
 };
-use http::{HeaderMap, StatusCode};
+use http::{Extensions, HeaderMap, StatusCode, request::Parts};
 use http_body::{Body, Frame, SizeHint};
 use ringfence_http::api::Route;
-use ringfence_listen::http::Answer;
+use ringfence_listen::http::{Answer, RequestBody, unary};
 use ringfence_metrics::{Certificate, ETCD, GRPC, HTTP, Outcome, Port, Requests};
 use ringfence_service::{
-    Service,
+    Meter, Service,
     trace::{TraceSpan, with_state},
 };
 use ringfence_tls::Served;
@@ -56,6 +57,7 @@ pub struct Ongoing {
     /// Whether the request is counted in the gauge of open streams.
     is_stream: bool,
     span: Option<TraceSpan>,
+    meter: Meter,
 }
 
 /// A request's result, as a gRPC code or an HTTP outcome.
@@ -84,7 +86,7 @@ impl Ongoing {
         {
             *attached = attached.in_trace(span.trace());
         }
-        Self { protocol, method: None, begun, ended, is_stream: false, span }
+        Self { protocol, method: None, begun, ended, is_stream: false, span, meter: meter(request.extensions()) }
     }
 
     /// Starts measuring a gRPC call. The path shows whether the call belongs to the native API or
@@ -103,16 +105,22 @@ impl Ongoing {
         ongoing
     }
 
+    /// Counts the bytes of a gRPC call's messages for its caller.
+    pub fn count_body(&self, request: http::Request<RequestBody>) -> http::Request<RequestBody> {
+        let meter = self.meter.clone();
+        request.map(|body| body.counted(move |bytes| meter.received(bytes)))
+    }
+
     /// Wraps a call's answer, so that the measurement ends with the answer's last byte.
     pub fn answered(mut self, answer: Answer) -> Answer {
         match answer {
             Answer::Unary(outcome) => {
-                self.set_code(code(&outcome));
+                self.read_outcome(&outcome);
                 Answer::Unary(outcome)
             }
             Answer::Begun(outcome) => Answer::Begun(Box::pin(async move {
                 let outcome = outcome.await;
-                self.set_code(code(&outcome));
+                self.read_outcome(&outcome);
                 outcome
             })),
             Answer::Response(response) => {
@@ -120,6 +128,11 @@ impl Ongoing {
                 Answer::Response(response.map(|body| tonic::body::Body::new(Followed { body, ongoing: self })))
             }
         }
+    }
+
+    fn read_outcome(&mut self, outcome: &unary::Outcome) {
+        self.meter.sent(outcome.as_ref().map_or(0, |message| message.framed.len()));
+        self.set_code(outcome.as_ref().err().map_or(Code::Ok, Status::code));
     }
 
     fn read_status(&mut self, headers: &HeaderMap) {
@@ -148,8 +161,16 @@ fn trace(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     Some(if states.is_empty() { parent.into() } else { with_state(parent, &states.join(",")).into() })
 }
 
-fn code<T>(outcome: &Result<T, Status>) -> Code {
-    outcome.as_ref().err().map_or(Code::Ok, Status::code)
+fn meter(extensions: &Extensions) -> Meter {
+    extensions.get().map(Service::meter).cloned().unwrap_or_default()
+}
+
+/// Counts a request that the transport has refused for its caller.
+pub fn refused(head: &Parts) {
+    let path = head.uri.path();
+    let is_etcd = ringfence_etcd::transport::is_served(path) || path.starts_with(ETCD_JSON);
+    let native = if path.starts_with("/ringfence.") { &GRPC } else { &HTTP };
+    meter(&head.extensions).count(if is_etcd { &ETCD } else { native }, "other", Outcome::Failed);
 }
 
 impl Drop for Ongoing {
@@ -163,6 +184,7 @@ impl Drop for Ongoing {
             Ended::Call(code) => self.protocol.call_ended(method, code as u32, self.begun.elapsed()),
             Ended::Request(outcome) => self.protocol.ended(method, outcome, self.begun.elapsed()),
         }
+        self.meter.count(self.protocol, method, outcome);
         if self.is_stream {
             self.protocol.stream_ended(method);
         }
@@ -178,6 +200,11 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     let path = path.strip_prefix(ETCD_JSON_BETA).map_or_else(|| path.to_owned(), |call| [ETCD_JSON, call].concat());
     let protocol = if path.starts_with(ETCD_JSON) { &ETCD } else { &HTTP };
     let mut ongoing = Ongoing::begin(protocol, &service, &mut request, Ended::Request(Outcome::Cancelled));
+    ongoing.meter.received(request.uri().path_and_query().map_or(0, |target| target.as_str().len()));
+    if !request.body().is_end_stream() {
+        let meter = ongoing.meter.clone();
+        request = request.map(|body| axum::body::Body::new(Counted { body, meter }));
+    }
     let answer = next.run(request).await;
     ongoing.ended = Ended::Request(Outcome::of_http(answer.status().as_u16()));
     ongoing.method = match answer.extensions().get::<&'static Route>() {
@@ -192,13 +219,45 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     answer.map(|body| axum::body::Body::new(Followed { body, ongoing }))
 }
 
+/// A request body whose bytes count for its caller.
+struct Counted {
+    body: axum::body::Body,
+    meter: Meter,
+}
+
+impl Body for Counted {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        self.meter.received(data_bytes(frame.as_ref()));
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+fn data_bytes<E>(frame: Option<&Result<Frame<Bytes>, E>>) -> usize {
+    frame.and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(0, Bytes::len)
+}
+
 /// A response body that ends the request's measurement when the body is dropped.
 struct Followed<B> {
     body: B,
     ongoing: Ongoing,
 }
 
-impl<B: Body + Unpin> Body for Followed<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for Followed<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -207,6 +266,7 @@ impl<B: Body + Unpin> Body for Followed<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        self.ongoing.meter.sent(data_bytes(frame.as_ref()));
         if let Some(Ok(frame)) = &frame
             && let Some(trailers) = frame.trailers_ref()
         {

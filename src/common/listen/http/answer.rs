@@ -51,7 +51,7 @@ impl Answer {
 /// The encoded response message of a unary call.
 pub struct Message {
     /// The message with its length prefix, as sent on the wire.
-    framed: Bytes,
+    pub framed: Bytes,
     /// The extensions that the service passes to the transport.
     pub extensions: Extensions,
 }

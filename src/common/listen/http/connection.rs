@@ -53,6 +53,8 @@ pub struct Answers<C> {
     pub requests: Router,
     /// Returns the function that attaches the caller to each request of a new connection.
     pub identify: Arc<dyn Fn(&Connection) -> Identify + Send + Sync>,
+    /// Counts a request that no handler gets, because its connection has too many.
+    pub refused: fn(&Parts),
 }
 
 /// Adds a request's caller to its extensions.
@@ -79,6 +81,7 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
         let (mut request, slot) = match self.admission.admit(kind, is_unary, body).await {
             Ok((body, slot)) => (Request::from_parts(head, body), slot),
             Err(status) => {
+                (self.answers.refused)(&head);
                 let mut refusal = Answer::Unary(Err(status)).reply(None);
                 *refusal.status_mut() = if is_grpc { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
                 return Ok(refusal);

@@ -37,6 +37,8 @@ enum Source {
     Stream(Option<(Buffer, usize)>, mpsc::Receiver<Result<Buffer, Status>>),
     /// A stream whose messages may be compressed, and the beginning of its next message.
     Gzip(Box<RequestBody>, BytesMut),
+    /// A stream, and the function that gets the length of each piece.
+    Counted(Box<RequestBody>, Box<dyn Fn(usize) + Send + Sync>),
 }
 
 impl RequestBody {
@@ -61,6 +63,14 @@ impl RequestBody {
             Source::Whole(framed) => Self(Source::Whole(framed.and_then(inflate))),
             _ => Self(Source::Gzip(Box::new(self), BytesMut::new())),
         }
+    }
+
+    /// Reports the bytes to `count`: a unary call's at once, and a stream's as they are read.
+    #[must_use]
+    pub fn counted(self, count: impl Fn(usize) + Send + Sync + 'static) -> Self {
+        let Source::Whole(framed) = &self.0 else { return Self(Source::Counted(Box::new(self), Box::new(count))) };
+        count(framed.as_ref().map_or(0, Bytes::len));
+        self
     }
 
     /// Returns a unary call's message, without its prefix.
@@ -99,6 +109,12 @@ impl Body for RequestBody {
                 let piece = Bytes::copy_from_slice(&buffer[read..end]);
                 *arrived = (end < buffer.len()).then_some((buffer, end));
                 piece
+            }
+            Source::Counted(body, count) => {
+                let Some(frame) = ready!(Pin::new(&mut **body).poll_frame(context)) else { return Poll::Ready(None) };
+                let data = frame?.into_data().unwrap_or_default();
+                count(data.len());
+                data
             }
             Source::Gzip(body, begun) => loop {
                 if let Some(whole) = length(begun)?.filter(|whole| *whole <= begun.len()) {

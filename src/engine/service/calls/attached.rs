@@ -61,6 +61,7 @@ impl Service {
     /// Counts a read that the protocol's own code answers, and checks the caller's permission.
     pub fn admit_read(&self, request: &dyn Guarded) -> Result<()> {
         self.member().history.reads.add_one();
+        self.count_key(request);
         self.count_request()?;
         self.check_locally(request)
     }

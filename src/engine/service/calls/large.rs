@@ -145,6 +145,7 @@ impl Service {
     /// Counts the read, catches up with the cluster, and checks the caller's permissions. Returns
     /// whether the read should run on a blocking thread.
     async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
+        self.count_key(query);
         self.fresh(freshness).await?;
         let is_long = query.is_long(&self.member().replica)?;
         self.require(query).await.map(|()| is_long)

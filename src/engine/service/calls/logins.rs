@@ -102,7 +102,7 @@ impl Service {
         self.member().catch_up().await?;
         let (user, _) = self.check_password(user, password, None).await?;
         let principal = Principal::proven(user.name.clone(), u64::MAX, Box::new(move |record| user.password == record));
-        Ok(self.for_principal(principal))
+        Ok(self.for_principal(principal).with_own_meter())
     }
 
     async fn give_token(&self, user: String, password: String, life: Duration) -> Result<String> {

@@ -6,6 +6,7 @@ pub(crate) mod fresh_clock;
 pub mod large;
 #[cfg(not(madsim))]
 mod logins;
+mod metering;
 pub(crate) mod nameless;
 pub(crate) mod reply_room;
 pub mod service;

@@ -29,7 +29,10 @@ use crate::{
     errors::{Result, ServiceError},
     member::{Header, Leaving, Member},
     proposer::{Patience, Renewed, Urgency},
-    telemetry::trace::{self, Trace, TraceSpan},
+    telemetry::{
+        callers::Meter,
+        trace::{self, Trace, TraceSpan},
+    },
     watch::{Begin, Filter, Mailbox, Outbox, Watching},
 };
 
@@ -53,6 +56,7 @@ pub enum Freshness {
 pub struct Service {
     shared: Arc<Shared>,
     principal: Principal,
+    meter: Meter,
     /// Requests count against the caller's rate.
     counts: bool,
     /// How long the caller's renewals may wait for others.
@@ -135,6 +139,8 @@ impl Service {
                 let renewed = member.proposer.renew_with(ids.clone(), rules.rules, self.urgency).await?;
                 let renewed = renewed.map_err(ServiceError::from);
                 if !self.should_retry(&renewed, &mut attempts).await? {
+                    let ttls_ms = renewed.iter().flatten();
+                    self.meter.note_sessions(ids.iter().zip(ttls_ms).filter_map(|(id, ttl_ms)| ttl_ms.map(|_| *id)));
                     return renewed;
                 }
             }
@@ -145,6 +151,7 @@ impl Service {
 
     /// Answers a query, with the header of the state that answered.
     pub async fn read<Q: Query + Guarded + Sync>(&self, query: &Q, fresh: Freshness) -> Result<(Q::Answer, Header)> {
+        self.count_key(query);
         self.fresh(fresh).await?;
         self.require(query).await?;
         self.look(query)
@@ -262,9 +269,10 @@ impl Service {
     /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));
+        self.count_key(&need);
         member.taking_part().await?;
         self.require(&need).await?;
-        let place = self.shared.quotas.watch(&self.principal)?.map(Box::new);
+        let place = (self.shared.quotas.watch(&self.principal)?.map(Box::new), self.meter.open_watch());
         let mut right = Lasting::new(member, &self.principal, need);
         Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
             let _held_until_the_watch_ends = &place;
@@ -361,7 +369,23 @@ impl Service {
     /// Returns a service for another identity at the same address, as after a login.
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
         let principal = principal.at(self.principal.address());
-        Self { shared: self.shared.clone(), principal, counts: true, urgency: Urgency::Window, client: None }
+        let meter = self.meter.clone();
+        Self { shared: self.shared.clone(), principal, meter, counts: true, urgency: Urgency::Window, client: None }
+    }
+
+    /// Makes this service's requests count for its own principal, and not for the one that it was
+    /// derived from.
+    pub(super) fn with_own_meter(self) -> Self {
+        Self { meter: self.find_meter(), ..self }
+    }
+
+    /// The counters of the caller's load. A protocol adds its requests and their bytes.
+    pub fn meter(&self) -> &Meter {
+        &self.meter
+    }
+
+    pub(super) fn is_counted(&self) -> bool {
+        self.counts
     }
 
     /// Returns a service whose renewals don't wait for the renewal window. It is for a caller that
@@ -465,6 +489,7 @@ impl Callers {
         Self(Service {
             shared: Arc::new(shared),
             principal: Principal::default(),
+            meter: Meter::default(),
             counts: true,
             urgency: Urgency::Window,
             client: None,
@@ -479,14 +504,15 @@ impl Callers {
     /// Returns the service for a new connection's requests that have no token. `certificate` is the
     /// name in the client's verified certificate.
     pub fn connected(&self, address: Option<IpAddr>, certificate: Option<&str>) -> Service {
-        Service { principal: self.0.identities().identify(None, certificate).at(address), ..self.0.clone() }
+        let principal = self.0.identities().identify(None, certificate).at(address);
+        Service { principal, ..self.0.clone() }.with_own_meter()
     }
 
     /// Returns the service for a request on the connection that got `connected`. A token takes
     /// precedence over the connection's certificate.
     pub fn identify(&self, connected: &Service, token: Option<&str>) -> Service {
         match token {
-            Some(_) => connected.for_principal(self.0.identities().identify(token, None)),
+            Some(_) => connected.for_principal(self.0.identities().identify(token, None)).with_own_meter(),
             None => connected.clone(),
         }
     }

@@ -63,6 +63,7 @@ impl Service {
 
     /// Counts a write against the caller's rate, and checks the write's limits.
     pub(crate) async fn accept(&self, request: Request) -> Result<Request> {
+        self.count_key(&request.command);
         self.count().await?;
         self.member().check(&request).await?;
         Ok(request)
@@ -121,6 +122,7 @@ impl Service {
                 break Ok(replies);
             }
         };
+        self.note_opened(requests, &replies);
         self.audit().record_writes(principal, events, &replies);
         replies
     }
@@ -191,6 +193,7 @@ impl Service {
         Box::pin(async move {
             let mut requests = Vec::with_capacity(commands.len());
             for command in commands {
+                self.count_key(&command);
                 while let Err(error) = self.count().await {
                     let ServiceError::Bounded { retry_after_ms, .. } = error else { return Err(error) };
                     sleep(Duration::from_millis(retry_after_ms.max(1))).await;

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     future::{BoxFuture, join_all},
     stream::FuturesOrdered,
 };
-use ringfence_consensus::{Admin, AdminDone, AdminError, Leadership, Member, Membership};
+use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError, Leadership, Member, Membership};
 use ringfence_proto::{
-    peer::{HoldSearch, LockRecords},
+    peer::{CallerRecords, HoldSearch, LockRecords},
     v1,
 };
 use tokio::time::{Instant, timeout};
@@ -134,15 +134,28 @@ impl Members {
 
     /// Searches the other members' lock histories. A member that doesn't answer has `None`.
     pub(crate) async fn find_holds(&self, search: &HoldSearch) -> Vec<(u64, Option<LockRecords>)> {
+        self.ask_each(|id, patience| self.node.find_holds(id, search.clone(), patience)).await
+    }
+
+    /// Asks the other members for their busiest callers. A member that doesn't answer has `None`,
+    /// and one whose version counts no callers has `Some(None)`.
+    pub(crate) async fn list_callers(&self, order: v1::CallerOrder) -> Vec<(u64, Option<Option<CallerRecords>>)> {
+        self.ask_each(|id, patience| self.node.list_callers(id, order, patience)).await
+    }
+
+    /// Asks all other members at once. `ask` gets a member's id, and the time to wait for it.
+    async fn ask_each<'a, T>(
+        &self,
+        ask: impl Fn(u64, Duration) -> BoxFuture<'a, Result<T, ForwardError>>,
+    ) -> Vec<(u64, Option<T>)> {
         let own = self.node.status().id;
-        let peers = &self.node.peers();
-        let ask = |id| async move {
+        let peers = self.node.peers();
+        let ask = |id| {
             let is_silent = peers.get(&id).is_some_and(Result::is_err);
-            let patience = if is_silent { SILENT_PATIENCE } else { STATUS_TIMEOUT };
-            (id, self.node.find_holds(id, search.clone(), patience).await.ok())
+            ask(id, if is_silent { SILENT_PATIENCE } else { STATUS_TIMEOUT }).map(move |answer| (id, answer.ok()))
         };
-        let others: Vec<_> = self.all().iter().map(|member| member.id).filter(|id| *id != own).collect();
-        join_all(others.into_iter().map(ask)).await
+        let asked: Vec<_> = self.all().iter().map(|member| member.id).filter(|id| *id != own).map(ask).collect();
+        join_all(asked).await
     }
 
     /// Checks that the service's caller may change the membership.

@@ -117,6 +117,7 @@ impl Service {
         // The claim has no call id, so no other call can withdraw it.
         let (mode, value, attempt) = (call.mode, call.value.clone(), ATTEMPT_DRAWN);
         let claim = Command::Claim(Claim { mode, value, attempt, ..Claim::new(call.name.clone(), id) });
+        self.count_key(&claim);
         let mut requests = vec![self.accept(Command::OpenSession(call.session.clone()).into()).await?];
         requests.push(Request::from(claim));
         member.check(&requests[1]).await?;

@@ -156,6 +156,7 @@ impl Service {
         if let Some(session) = open {
             requests.push(self.accept(Command::OpenSession(session).into()).await?);
         }
+        self.meter().count_key(|| claims.first().map(|claim| &claim.name));
         // Count a set as one request. Otherwise a large set could never pass a low rate limit.
         self.count().await?;
         for claim in &*claims {

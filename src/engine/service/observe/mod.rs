@@ -9,3 +9,4 @@ pub mod lock_keys;
 pub mod longest_waits;
 mod losses;
 pub mod timeline;
+pub mod top;

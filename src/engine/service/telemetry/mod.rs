@@ -1,4 +1,5 @@
 //! Reports where a request's time went.
 
+pub(crate) mod callers;
 pub(crate) mod slow;
 pub mod trace;

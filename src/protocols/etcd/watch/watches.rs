@@ -6,6 +6,7 @@ use futures::{StreamExt, stream::BoxStream};
 use ringfence_core::{Revision, limits::KEY_BYTES_MAX};
 use ringfence_service::{
     Service, ServiceError,
+    metrics::{ETCD, Outcome},
     streams::{Open, Turns, Update, prepared},
     watch::{Begin, Delivery, End, Filter, Outbox, Portion},
 };
@@ -201,7 +202,7 @@ impl Watches {
         arrival: Arrival,
     ) -> Option<Result<pb::WatchResponse, Status>> {
         match request.request_union? {
-            WatchAction::CreateRequest(create) => Some(match self.create(create, arrival).await {
+            WatchAction::CreateRequest(create) => Some(match self.create_counted(create, arrival).await {
                 Ok(response) => Ok(response),
                 Err(Refused::ForNow(status)) => {
                     sleep(RETRY_PAUSE).await;
@@ -225,6 +226,16 @@ impl Watches {
                 None
             }
         }
+    }
+
+    async fn create_counted(
+        &mut self,
+        create: pb::WatchCreateRequest,
+        arrival: Arrival,
+    ) -> Result<pb::WatchResponse, Refused> {
+        let created = self.create(create, arrival).await;
+        self.service.meter().count(&ETCD, "Watch/Create", Outcome::of_result(&created));
+        created
     }
 
     /// Creates a watch, or returns the reason for refusing it.

@@ -267,6 +267,7 @@ impl Calls {
             CALLS_MAX.. => Some(overloaded("calls of this stream", RETRY_AFTER_MS)),
             _ => None,
         };
+        let meter = services.frontend.service.meter().clone();
         let patience = self.pipeline.patience;
         let answered = async move {
             let answer = async {
@@ -284,7 +285,7 @@ impl Calls {
             PipelinedAnswer { id, answer: Some(answer) }
         };
         let (abort, registration) = AbortHandle::new_pair();
-        if !self.unanswered.begin(id, OpenCall { method, begun: now, abort, span: span.map(Box::new) }) {
+        if !self.unanswered.begin(id, OpenCall { method, begun: now, abort, span: span.map(Box::new), meter }) {
             return Err(Status::invalid_argument(format!("call {id} isn't answered yet: its id is in use")));
         }
         self.open.push(Abortable::new(answered.boxed(), registration));

@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Instant};
 use futures::future::AbortHandle;
 use ringfence_metrics::{LINK, Outcome};
 use ringfence_proto::v1::{PipelinedAnswer, pipelined_answer::Answer, pipelined_call::Call};
-use ringfence_service::trace::TraceSpan;
+use ringfence_service::{Meter, trace::TraceSpan};
 
 /// A stream's unanswered calls.
 #[derive(Default)]
@@ -21,11 +21,14 @@ pub struct OpenCall {
     pub abort: AbortHandle,
     /// The call's trace span. It is boxed because few calls are traced.
     pub span: Option<Box<TraceSpan>>,
+    /// The meter of the call's sender.
+    pub meter: Meter,
 }
 
 impl OpenCall {
     fn ended(self, outcome: Outcome, now: Instant) {
         LINK.ended(self.method, outcome, now - self.begun);
+        self.meter.count(&LINK, self.method, outcome);
         if let Some(span) = self.span {
             span.record_request(LINK.door(), self.method, outcome);
         }

@@ -45,13 +45,14 @@ pub async fn serve(
         return tracing::debug!(%error, "can't set up the link's socket");
     }
     let service = identify(token.as_deref());
+    let connection = service.meter().follow(connection);
     if kind == Kind::Watches {
         return Patience::NONE.scope(Frontend { service }.serve_watches(connection)).await;
     }
     let mut pipeline = Pipeline::new(&service, cluster.asked(service.clone()));
     // The service checks an accepted token at each call. A rejected one may yet become valid, as
     // when its issuer's new key arrives.
-    if token.is_some() && service.principal().name().is_empty() {
+    if token.is_some() && service.meter().is_for_rejected() {
         pipeline = pipeline.identifying(move || identify(token.as_deref()));
     }
     pipeline.serve(connection).await;

@@ -23,6 +23,7 @@ use futures::{
 };
 use ringfence_core::limits::KEY_BYTES_MAX;
 use ringfence_listen::{limits::MESSAGE_BYTES_MAX, messages};
+use ringfence_metrics::{GRPC, Outcome};
 use ringfence_proto::v1::{
     self, watch_canceled::Reason, watch_request, watch_response::Response as Answer, watch_server,
 };
@@ -327,7 +328,9 @@ impl Session {
         Ok(match request.request {
             Some(watch_request::Request::Create(create)) => {
                 let id = create.watch_id;
-                Some(match self.create(create, caught_up).await {
+                let created = self.create(create, caught_up).await;
+                self.service.meter().count(&GRPC, "Watch/Create", Outcome::of_result(&created));
+                Some(match created {
                     Ok(start_revision) => self.answer(id, Answer::Created(v1::WatchCreated { start_revision })),
                     // A stream keeps its token, so only a new stream helps. Clients then treat the
                     // refusal like any call's: they replace their token, or tell their user.

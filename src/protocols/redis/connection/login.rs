@@ -58,14 +58,15 @@ impl Connection<'_> {
 
     async fn log_in(&mut self, user: &[u8], password: &[u8]) -> Result {
         if user == DEFAULT_USER && self.default_has_no_password().await? {
-            self.service = self.first_service.clone();
+            self.act_as(self.first_service.clone());
             return Ok(OK);
         }
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| WRONG_PASSWORD);
-        self.service = match self.first_service.log_in(text(user)?, text(password)?).await {
+        let service = match self.first_service.log_in(text(user)?, text(password)?).await {
             Err(ServiceError::Unidentified(_)) => return Err(WRONG_PASSWORD.into()),
             service => service?,
         };
+        self.act_as(service);
         Ok(OK)
     }
 

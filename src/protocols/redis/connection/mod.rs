@@ -103,6 +103,7 @@ struct Connection<'a> {
 impl<'a> Connection<'a> {
     fn new(shared: &'a Shared, service: Service, socket: &'a mut Socket, tls: bool) -> Self {
         REDIS_CONNECTIONS.add_one();
+        socket.meter = service.meter().clone();
         Self {
             shared,
             socket,
@@ -229,7 +230,9 @@ impl<'a> Connection<'a> {
 
     /// Puts a command's reply into the output, and counts the command.
     fn reply(&mut self, method: &'static str, begun: Instant, result: Result) -> Result<(), Closed> {
-        REDIS.ended(method, failure::outcome(&result), begun.elapsed());
+        let outcome = failure::outcome(&result);
+        REDIS.ended(method, outcome, begun.elapsed());
+        self.service.meter().count(&REDIS, method, outcome);
         let reply = match result {
             Ok(reply) => reply,
             Err(Failure::Refused(error)) => {
@@ -370,8 +373,13 @@ impl<'a> Connection<'a> {
 
     fn reset(&mut self) -> Reply {
         (self.name, self.resp3, self.database, self.transaction, self.subscriptions) = Default::default();
-        self.service = self.first_service.clone();
+        self.act_as(self.first_service.clone());
         Reply::Status("RESET".into())
+    }
+
+    fn act_as(&mut self, service: Service) {
+        self.socket.meter = service.meter().clone();
+        self.service = service;
     }
 }
 

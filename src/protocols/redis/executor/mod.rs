@@ -88,11 +88,15 @@ impl Executor {
             self.require_level(&service).await?;
         }
         let (mut freshness, mut first_try) = (Freshness::default(), None);
+        let mut has_counted = false;
         while !tasks.is_empty() {
             let draft = self.parts.drafter.draft(tasks).await?;
             tasks = &tasks[..rate::admit(&self.parts.drafter, tasks, &draft, backlog).await?];
             if tasks.len() < draft.outcomes.len() {
                 continue;
+            }
+            if !std::mem::replace(&mut has_counted, true) {
+                draft.count_keys(service.meter());
             }
             let patience = if draft.has(Kind::Upkeep) { UPKEEP_TIMEOUT } else { CONFLICTS_TIMEOUT };
             let mut give_up = || *first_try.get_or_insert_with(Instant::now) + patience;

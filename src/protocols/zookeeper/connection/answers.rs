@@ -13,7 +13,10 @@ use ringfence_core::{
 #[cfg(madsim)]
 use ringfence_probes::plant;
 use ringfence_replica::tunable;
-use ringfence_service::{ReplyRoom, Service, ServiceError, metrics::Outcome};
+use ringfence_service::{
+    ReplyRoom, Service, ServiceError,
+    metrics::{Outcome, ZOOKEEPER},
+};
 use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op};
 use tokio::time::sleep;
 
@@ -27,6 +30,7 @@ use crate::{
     limits::NODES_MANY,
     reads::{Answer, PATH_BYTES_MAX, Read, View, path_bytes},
     refusals::{Limit, Refused},
+    traffic::method,
 };
 
 impl Connection<'_> {
@@ -71,6 +75,7 @@ impl Connection<'_> {
                 Reply { xid, zxid: self.seen.cast_signed(), result: Ok(Response::Empty) }
                     .encode(&mut self.socket.output);
                 self.traffic.sent += 1;
+                self.service.meter().count(&ZOOKEEPER, "ping", Outcome::Ok);
                 self.traffic.last.note(op::PING, xid, self.seen.cast_signed(), Duration::ZERO);
             }
         }
@@ -201,6 +206,7 @@ impl Connection<'_> {
             Err(code::AUTH_FAILED) if op == op::SASL => Reply::encode_sasl_failure(xid, zxid, &mut self.socket.output),
             result => Reply { xid, zxid, result }.encode(&mut self.socket.output),
         }
+        self.service.meter().count(&ZOOKEEPER, method(op), outcome);
         self.traffic.reply(op, outcome, arrived.elapsed());
         self.traffic.last.note(op, xid, zxid, arrived.elapsed());
     }

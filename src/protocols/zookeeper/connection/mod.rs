@@ -64,6 +64,7 @@ pub fn serve(
     certificate: Option<&Certificate>,
 ) -> BoxFuture<'static, ()> {
     let stopping = service.stopping();
+    let stream = service.meter().follow(stream);
     let (socket, login) =
         (Socket::new(Box::new(stream)), Login::new(address.ip(), certificate, &frontend.settings.logins));
     futures::future::select(stopping, run(frontend, service, socket, address, login)).map(drop).boxed()
@@ -304,6 +305,7 @@ impl<'a> Connection<'a> {
         let outcome = if why == Closed::ByClient { Outcome::Cancelled } else { Outcome::Failed };
         for slot in self.queue.slots() {
             ZOOKEEPER.ended(method(slot.op), outcome, slot.arrived.elapsed());
+            self.service.meter().count(&ZOOKEEPER, method(slot.op), outcome);
         }
     }
 }

@@ -53,6 +53,17 @@ impl Cluster {
         Ok(self.client.call(plan, v1::ClusterFileChecksRequest {}).await?.body.members)
     }
 
+    /// Lists the busiest callers of the last minute on all members, as the protocol's message.
+    /// `limit` is 1 to 500. Never waits for a leader.
+    ///
+    /// # Errors
+    /// The refusal `FORBIDDEN` if roles are on, and the caller isn't an admin.
+    /// [`Error::Unavailable`](crate::Error::Unavailable) if no member answers.
+    pub async fn top(&self, order: v1::CallerOrder, limit: u32) -> Result<v1::ClusterTopResponse> {
+        let plan = self.client.read("cluster top");
+        Ok(self.client.call(plan, v1::ClusterTopRequest { order: order.into(), limit }).await?.body)
+    }
+
     /// The members of the cluster.
     ///
     /// # Errors

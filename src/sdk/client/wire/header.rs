@@ -53,6 +53,7 @@ has_header!(
     WatchResponse,
     ClusterFileChecksResponse,
     ClusterStatusResponse,
+    ClusterTopResponse,
     ClusterMembersResponse,
     ClusterTransferLeaderResponse,
     ClusterBackupResponse,

@@ -130,6 +130,7 @@ unary! {
     AccessClient.enforce(AccessEnforceRequest) -> AccessChangeResponse;
     ClusterClient.status(ClusterStatusRequest) -> ClusterStatusResponse;
     ClusterClient.file_checks(ClusterFileChecksRequest) -> ClusterFileChecksResponse since "0.8.0";
+    ClusterClient.top(ClusterTopRequest) -> ClusterTopResponse since "0.9.0";
     ClusterClient.members(ClusterMembersRequest) -> ClusterMembersResponse [Members -> Members];
     ClusterClient.add_learner(ClusterAddLearnerRequest) -> ClusterMembersResponse;
     ClusterClient.promote(ClusterPromoteRequest) -> ClusterMembersResponse;

@@ -153,7 +153,7 @@ impl Principal {
     }
 
     /// Checks all of the caller's credentials but their age.
-    pub(super) fn check_despite_expiry(&self, replica: &Replica) -> Result<(), ServiceError> {
+    pub(crate) fn check_despite_expiry(&self, replica: &Replica) -> Result<(), ServiceError> {
         let unidentified = |why| Err(ServiceError::Unidentified(why));
         let Identity { rejected, proof, recheck, .. } = &*self.identity;
         if let Some(why) = rejected {

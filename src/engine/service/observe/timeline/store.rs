@@ -49,6 +49,7 @@ pub struct History {
     pub(crate) samples: Mutex<Samples>,
     pub(crate) roster: Mutex<Roster>,
     pub(crate) reads: Counter,
+    pub(crate) callers: Arc<crate::telemetry::callers::Ledger>,
     pub(super) disk_total_bytes: AtomicU64,
     pub(super) stopping: AtomicBool,
     /// The last term in which the leader began a leadership transfer, and the time at which that
