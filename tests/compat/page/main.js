@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
 import { browser, faults, page } from "./browser.js";
+import { theBusiestCallerShowsWithItsPrefix } from "./callers.js";
 import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
@@ -32,6 +33,7 @@ import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 const TESTS = [
   aNewcomerRunsThreeCommands,
   thePageIsSmall,
+  theBusiestCallerShowsWithItsPrefix,
   anOperatorReleasesALockByKeyboard,
   aLongListPagesAndStandsStill,
   theFinderLeadsToASession,

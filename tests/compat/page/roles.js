@@ -33,6 +33,7 @@ export async function aNarrowRoleSeesItsPart({ base, session, acquire }) {
   await page.reload();
   await link("jobs/nightly").waitFor();
   assert.equal(await link(ODD).count(), 0);
+  assert.equal(await link("Callers").count(), 0);
   await visit(`${base}/#/runs`);
   await row("left").waitFor();
   assert.equal(await button("Retry").count(), 0);

@@ -11,3 +11,4 @@ pub mod locks;
 pub mod search;
 pub mod sessions;
 pub mod timeline;
+pub mod top;

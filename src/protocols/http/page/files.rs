@@ -34,6 +34,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "lit/lit-html.js",
     "main.js",
     "pages/apart.js",
+    "pages/callers.js",
     "pages/cluster-actions.js",
     "pages/cluster-links.js",
     "pages/cluster.js",

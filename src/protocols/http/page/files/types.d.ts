@@ -175,6 +175,23 @@ type User = {
   may: { admin: boolean; read: Span[]; write: Span[]; lock: Span[] };
 };
 
+type Caller = {
+  identity: string;
+  user: string | null;
+  address: string;
+  calls: { protocol: string; method: string; requests: number }[];
+  prefixes: { prefix?: string; prefix_base64?: string; requests: number }[];
+} & Record<"requests" | "refusals" | "bytes_in" | "bytes_out" | "watches" | "sessions", number>;
+type Top = {
+  callers: Caller[];
+  more: boolean;
+  window_ms: number;
+  requests: number;
+  missed_requests_max: number;
+  silent_members: number[];
+  older_members: number[];
+};
+
 type Params = Record<string, string | undefined>;
 /** `#/PART/NAME?PARAMS`. The name and `encoded` stay percent-encoded: they may be any bytes. */
 type Place = { part: string; name: string; params: Params; encoded: Params };

@@ -3,7 +3,7 @@
 import { html } from "../lit/lit-html.js";
 import { clock, number, shown, zone } from "../core/format.js";
 import { decode, here } from "../core/place.js";
-import { scope } from "../core/rights.js";
+import { isAdmin, scope } from "../core/rights.js";
 import { element, now, state } from "../core/state.js";
 import { icon, ring } from "../ui/icons.js";
 import { pulse } from "../ui/text.js";
@@ -17,6 +17,7 @@ const PARTS = /** @type {const} */ ([
   ["sessions", "Sessions"],
   ["keys", "Keys"],
   ["runs", "Runs"],
+  ["callers", "Callers"],
   ["cluster", "Cluster"],
 ]);
 
@@ -27,7 +28,7 @@ const currentPart = () => PARTS.find(([part]) => part === here().part) ?? PARTS[
 function navigation(badge) {
   /** @type {Record<string, number>} */
   const counts = state.overview?.counts ?? {};
-  return PARTS.map(([part, label]) => {
+  return PARTS.filter(([part]) => part !== "callers" || isAdmin()).map(([part, label]) => {
     const isCurrent = part === currentPart()[0];
     const count = counts[part];
     return html`<a class="row" href="#/${part === "overview" ? "" : part}" aria-current=${isCurrent && "page"}

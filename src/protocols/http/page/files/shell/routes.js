@@ -2,6 +2,7 @@
 
 import { isApart } from "../core/verdict.js";
 import * as apart from "../pages/apart.js";
+import * as callers from "../pages/callers.js";
 import * as cluster from "../pages/cluster.js";
 import * as events from "../pages/events.js";
 import * as keys from "../pages/keys.js";
@@ -16,6 +17,14 @@ import * as start from "../pages/start.js";
 /** @param {Place} place @param {Overview} overview @returns {Page} */
 export function pageAt({ part, name }, overview) {
   if (isApart(overview)) return apart;
-  const pages = { locks: name ? lock : locks, sessions: name ? session : sessions, keys, runs, cluster, events };
+  const pages = {
+    locks: name ? lock : locks,
+    sessions: name ? session : sessions,
+    keys,
+    runs,
+    callers,
+    cluster,
+    events,
+  };
   return new Map(Object.entries(pages)).get(part) ?? (start.applies(overview) ? start : home);
 }

@@ -11,6 +11,7 @@ const PATHS = {
   sessions: `${circle(8, 5.2, 2.7)}M3 14c1-5 9-5 10 0`,
   keys: "M2 4q0-1 1-1h3l1.5 2H13q1 0 1 1v6q0 1-1 1H3q-1 0-1-1z",
   runs: `${circle(3.5, 4, 1.6)}${circle(12.5, 12, 1.6)}M5.5 4h5a2 2 0 0 1 0 4h-5a2 2 0 0 0 0 4h5`,
+  callers: "M2.5 4h11M2.5 8h7M2.5 12h3",
   cluster: `${circle(8, 3.5, 1.6)}${circle(3.5, 12, 1.6)}${circle(12.5, 12, 1.6)}M7 5l-2.7 5.5M9 5l2.7 5.5M5.5 12h5`,
   key: "M4 2h5l3 3v9H4zM9 2v3h3",
   search: `${circle(7, 7, 4.5)}M10.5 10.5 14 14`,
