@@ -14,3 +14,4 @@ mod output;
 mod renewal;
 mod single_writes;
 mod stopping;
+mod top;

@@ -1,6 +1,6 @@
 //! The arguments of `ringfence cluster`.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand, ValueEnum};
 
 use super::{ReadArgs, any_number, number};
 
@@ -24,6 +24,16 @@ Examples:
 The check opens and closes a session. The exit code is 0 only if that commits and a fresh read
 works, even if a minority of the members has problems. It is 69 if the cluster doesn't serve.")]
     Health,
+    /// Show the busiest callers of the last minute, on all members.
+    #[command(after_help = "\
+Examples:
+  ringfence cluster top                              updates every 2 s in a terminal
+  ringfence cluster top --sort bytes --once
+  ringfence --json cluster top | jq '.callers[0]'    the busiest caller
+
+A caller is one user at one address. Its calls and prefixes are estimated from a sample.
+This command also works without a leader. With roles on, only an admin may use it.")]
+    Top(TopArgs),
     /// List the members.
     #[command(after_help = "\
 Examples:
@@ -92,4 +102,28 @@ Examples:
         #[arg(value_parser = any_number)]
         id: Option<u64>,
     },
+}
+
+/// The arguments of `cluster top`.
+#[derive(Debug, Args)]
+pub struct TopArgs {
+    /// The figure to sort by.
+    #[arg(long, value_enum, default_value = "requests")]
+    pub sort: TopSort,
+    /// Maximum number of callers.
+    #[arg(long, value_name = "N", default_value = "20", value_parser = number::<u32>(1..=500))]
+    pub limit: u32,
+    /// Print once, also in a terminal.
+    #[arg(long)]
+    pub once: bool,
+}
+
+/// The figures that `cluster top` can sort by.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum TopSort {
+    Requests,
+    Refusals,
+    Bytes,
+    Watches,
+    Sessions,
 }

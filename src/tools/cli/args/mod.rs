@@ -166,7 +166,7 @@ pub enum Command {
     /// Sessions, the clients' leases: list, show, close.
     #[command(subcommand)]
     Session(session::SessionCommand),
-    /// The members of the cluster: status, health, members, add, promote, remove, transfer-leader.
+    /// The cluster: status, health, top, members, add, promote, remove, transfer-leader.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Whether roles are enforced: on, off, status.

@@ -1,9 +1,10 @@
-//! `ringfence cluster`, with the subcommands `status`, `health`, `members`, `add`, `promote`,
-//! `remove` and `transfer-leader`.
+//! `ringfence cluster`, with the subcommands `status`, `health`, `top`, `members`, `add`,
+//! `promote`, `remove` and `transfer-leader`.
 
 mod file_checks;
 pub mod health;
 mod report;
+mod top;
 
 use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
 use ringfence_proto::v1::FileChecks;
@@ -30,6 +31,7 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
             );
         }
         ClusterCommand::Health => return crate::commands::cluster::health::run(context).await,
+        ClusterCommand::Top(args) => return top::run(context, &args).await,
         ClusterCommand::TransferLeader { id } => {
             let leader = cluster.transfer_leader(id).await?;
             return context.finish(|| Object::new().field("leader", leader), || format!("node {leader} leads"));
