@@ -64,6 +64,20 @@ a-majority-of-disks-is-gone() {
     follow finishing-a-change
 }
 
+clients-ask-too-much() {
+    ringfence login web --password-file web.password --out flood.token
+    curl -sS --cacert ca.pem --header "Authorization: Bearer $(<flood.token)" \
+        "https://rf2.example.net:7601/v1/kv/app/hot/[1-3000]" >/dev/null
+    {
+        follow clients-ask-too-much 1
+    } >busiest
+    grep -A1 ^USER busiest | grep -E '^web +127[.0-9]+ .* http GET .* app/hot/\*$'
+    {
+        quote clients-ask-too-much "sort bytes"
+    } | grep ^web
+    follow clients-ask-too-much 2
+}
+
 the-state-is-full() {
     # A full state would refuse the client's new keys, so the client only overwrites one.
     touch done-writing
