@@ -305,6 +305,8 @@ pub struct Request {
     /// Level 6.
     #[prost(message, optional, tag = "21")]
     pub write_id: ::core::option::Option<WriteId>,
+    #[prost(message, optional, tag = "22")]
+    pub writer: ::core::option::Option<Writer>,
     #[prost(
         oneof = "request::Command",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20"
@@ -361,6 +363,16 @@ pub struct Caller {
     #[prost(uint64, tag = "2")]
     pub rules: u64,
     /// Level 6.
+    #[prost(bool, tag = "3")]
+    pub is_machine: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Writer {
+    /// An IP address of 4 or 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub address: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub is_machine: bool,
 }
@@ -1600,7 +1612,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1645,6 +1657,28 @@ pub mod state_record {
         Revocation(super::Revocation),
         #[prost(message, tag = "16")]
         SingleWrite(super::StateSingleWrite),
+        #[prost(message, tag = "17")]
+        Author(super::StateAuthor),
+    }
+}
+/// The author of the following versions. Without a case, it is unknown.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateAuthor {
+    #[prost(oneof = "state_author::Author", tags = "1, 2, 3, 4")]
+    pub author: ::core::option::Option<state_author::Author>,
+}
+/// Nested message and enum types in `StateAuthor`.
+pub mod state_author {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Author {
+        #[prost(message, tag = "1")]
+        Client(super::Writer),
+        #[prost(message, tag = "2")]
+        SessionExpiry(super::Blank),
+        #[prost(message, tag = "3")]
+        KeyExpiry(super::Blank),
+        #[prost(message, tag = "4")]
+        Cleanup(super::Blank),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

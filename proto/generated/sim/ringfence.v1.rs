@@ -3587,6 +3587,27 @@ pub struct KeyVersion {
     /// The key was deleted in kv.mod_revision.
     #[prost(bool, tag = "2")]
     pub deleted: bool,
+    /// Absent if the version was written below feature level 6, or comes from a backup.
+    #[prost(message, optional, tag = "3")]
+    pub author: ::core::option::Option<Author>,
+}
+/// The client that wrote a version, or the reason why the cluster did.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Author {
+    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
+    /// abandoned claim, or of the last keys of a closed session).
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
+    /// `sasl:alice`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The IP address from which the client connected, which may be a proxy's.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The client had a member's machine token.
+    #[prost(bool, tag = "4")]
+    pub machine_token: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportNodesRequest {

@@ -10,7 +10,7 @@ use ringfence_core::{
 use ringfence_proto::storage as pb;
 
 use super::{
-    DecodeError, access, calls,
+    DecodeError, access, author, calls,
     fields::{all, session_from, span_from, span_to},
     tree,
 };
@@ -21,6 +21,7 @@ pub fn request_to(request: &Request) -> pb::Request {
         id: request.id.map(|id| pb::RequestId { session: id.session.0, sequence: id.sequence }),
         write_id: request.write_id.map(write_id_to),
         by: request.by.as_ref().map(access::caller_to),
+        writer: request.writer.as_ref().map(author::writer_to),
         connection: request.connection,
         command: Some(command_to(&request.command)),
     }
@@ -36,6 +37,7 @@ pub fn request_from(message: pb::Request) -> Result<Request, DecodeError> {
         write_id: message.write_id.map(write_id_from),
         connection: message.connection,
         by: message.by.map(access::caller_from),
+        writer: message.writer.map(author::writer_from).transpose()?,
         command: command_from(message.command.ok_or(DecodeError::Missing("command"))?)?,
     })
 }

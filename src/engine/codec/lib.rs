@@ -14,6 +14,7 @@ use ringfence_core::{Entry, Refusal, Reply};
 use ringfence_proto::storage as pb;
 
 mod access;
+mod author;
 pub mod backup;
 pub mod backup_etcd;
 mod calls;

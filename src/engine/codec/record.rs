@@ -8,6 +8,7 @@ use ringfence_proto::storage as pb;
 
 use super::{
     DecodeError, access,
+    author::{author_from, author_to},
     calls::{call_from, call_to},
     command::{mode_from, mode_to, session_kind_from, session_kind_to, write_id_from, write_id_to},
     fields::{own, session_from},
@@ -40,6 +41,7 @@ pub fn record_to(record: Record) -> pb::StateRecord {
             claim: version.claim,
             deleted: version.deleted,
         }),
+        Record::Author(author) => Message::Author(author_to(author)),
         Record::Session(session) => Message::Session(pb::StateSession {
             id: session.id.0,
             owner: session.owner,
@@ -119,6 +121,7 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
             claim: version.claim,
             deleted: version.deleted,
         }),
+        Message::Author(author) => Record::Author(author_from(author)?),
         Message::Session(session) => Record::Session(Session {
             id: SessionId(session.id),
             owner: session.owner,

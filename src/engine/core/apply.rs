@@ -1,6 +1,7 @@
 //! Applies an entry: runs its requests in order, and dispatches each command to its module.
 
 use crate::access::Revoked;
+use crate::author::Author;
 use crate::command::{Command, Entry, Request, RequestId, WriteId};
 use crate::hash;
 use crate::levels::{LEVEL_ACCESS, LEVEL_ETCD, LEVEL_INSTANCE, LEVEL_KEPT_REPLIES};
@@ -90,8 +91,10 @@ impl Step<'_> {
         self.command(request)
     }
 
-    fn command(&mut self, Request { command, by, .. }: &Request) -> Result<Reply, Refusal> {
+    fn command(&mut self, Request { command, by, writer, .. }: &Request) -> Result<Reply, Refusal> {
         command.check(self.state.level)?;
+        let cleanup = matches!(command, Command::Withdraw(_)).then_some(Author::Cleanup);
+        self.write_as(writer.clone().map(Author::Client).or(cleanup));
         match command {
             Command::Txn(txn) => self.txn(txn),
             Command::Tree(tree) => self.tree(tree),

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Caller};
+use crate::author::Writer;
 pub use crate::claims::calls::{ATTEMPT_DRAWN, CallClaims};
 use crate::keyspace::selection::Range;
 use crate::tree::command::Tree;
@@ -40,13 +41,15 @@ pub struct Request {
     pub connection: u64,
     /// The caller, if identified. A request that a member makes on its own behalf has no caller.
     pub by: Option<Caller>,
+    /// The author of the versions that the request writes. From level 6 on.
+    pub writer: Option<Writer>,
     /// The command to run.
     pub command: Command,
 }
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { id: None, write_id: None, connection: 0, by: None, command }
+        Self { id: None, write_id: None, connection: 0, by: None, writer: None, command }
     }
 }
 

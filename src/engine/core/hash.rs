@@ -3,9 +3,12 @@
 //! The bytes that `std::hash` produces depend on the platform and the compiler. So input is first
 //! encoded canonically: numbers as eight little-endian bytes, byte strings with a length prefix.
 
+use core::net::IpAddr;
+
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::access::{AccessChange, Rights, Role, Rule, User};
+use crate::author::{Author, Writer};
 use crate::claims::calls::CallClaims;
 use crate::command::{
     Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, SessionId, SessionKind,
@@ -55,6 +58,22 @@ impl Digest {
             Mode::Exclusive => self.tag(0),
             Mode::Shared => self.tag(1),
             Mode::Semaphore(permits) => self.tag(2).number(u64::from(permits)),
+        }
+    }
+
+    pub fn author(&mut self, author: &Author) -> &mut Self {
+        match author {
+            Author::Client(Writer { address, user, is_machine }) => {
+                self.tag(0).bytes(user.as_bytes()).flag(*is_machine);
+                match address {
+                    Some(IpAddr::V4(address)) => self.bytes(&address.octets()),
+                    Some(IpAddr::V6(address)) => self.bytes(&address.octets()),
+                    None => self.bytes(&[]),
+                }
+            }
+            Author::SessionExpiry => self.tag(1),
+            Author::KeyExpiry => self.tag(2),
+            Author::Cleanup => self.tag(3),
         }
     }
 

@@ -10,8 +10,8 @@
 //! - Level 3 adds the tree of nodes, and keys that expire.
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
 //! - Level 5 adds the calls of a claim, and wide transactions.
-//! - Level 6 lets users and roles change without harm to others, bounds the kept replies, and
-//!   recognises the retries of writes without a session.
+//! - Level 6 lets users and roles change without harm to others, bounds the kept replies,
+//!   recognises the retries of writes without a session, and records authors.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -63,6 +63,9 @@ pub const LEVEL_SINGLE_WRITES: u32 = 6;
 /// The level that [bounds](crate::limits::REPLY_BYTES_MAX) a transaction's whole reply.
 pub const LEVEL_WHOLE_REPLIES: u32 = 6;
 
+/// The level at which each version has an [author](crate::Author).
+pub const LEVEL_AUTHORS: u32 = 6;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -82,6 +85,9 @@ impl Request {
     pub fn level(&self) -> u32 {
         if self.write_id.is_some() {
             return LEVEL_SINGLE_WRITES;
+        }
+        if self.writer.is_some() {
+            return LEVEL_AUTHORS;
         }
         if self.by.as_ref().is_some_and(|by| by.is_machine) {
             return LEVEL_ACCESS;

@@ -21,6 +21,7 @@
 //! - A **token** is the revision that created a claim. Since revisions only grow, a later owner has
 //!   a greater token.
 //! - An **end** is the expiry time of a key that has no session.
+//! - An **author** is the client that wrote a version, or the reason why the cluster did.
 //! - A **node** is a key in the [`tree`], with a parent, counters and an ACL.
 //! - A **refusal** says why a request was rejected. Every replica returns the same refusal, and a
 //!   refused request changes nothing.
@@ -59,6 +60,7 @@
 
 pub mod access;
 mod apply;
+mod author;
 mod check;
 mod check_command;
 mod claims;
@@ -83,6 +85,7 @@ mod transaction;
 pub mod tree;
 
 pub use access::Caller;
+pub use author::{Author, Writer};
 pub use claims::calls;
 pub use command::*;
 pub use keyspace::spill;

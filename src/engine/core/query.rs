@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::author::Author;
 use crate::command::{Request, Revision, SessionId, SessionKind, Span, Token, Txn};
 use crate::keyspace::version::KeyVersion;
 use crate::outcome::{Change, ClaimView};
@@ -89,6 +90,8 @@ pub struct KeyHistory {
 pub struct HistoryAnswer {
     /// The versions, newest first, tombstones included.
     pub versions: Vec<KeyVersion>,
+    /// The author of each version, at the same index; `None` if it is unknown.
+    pub authors: Vec<Option<Author>>,
     /// Whether more versions exist than were returned.
     pub more: bool,
 }
@@ -294,13 +297,15 @@ pub struct MemoryAnswer {
     /// The memory of sessions and their retry tables, apart from the replies that
     /// [`KEPT_REPLIES_BYTES_MAX`](crate::limits::KEPT_REPLIES_BYTES_MAX) bounds.
     pub sessions: u64,
+    /// The memory of the authors of all versions.
+    pub authors: u64,
 }
 
 impl MemoryAnswer {
     /// Returns the total in bytes.
     #[must_use]
     pub fn total(&self) -> u64 {
-        self.keys.saturating_add(self.sessions)
+        self.keys.saturating_add(self.sessions).saturating_add(self.authors)
     }
 }
 

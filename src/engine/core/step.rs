@@ -8,10 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use crate::author::Author;
 use crate::claims::keys::split_claim_key;
 use crate::command::{Revision, SessionId, Token};
 use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
+use crate::levels::LEVEL_AUTHORS;
 use crate::outcome::{EndedBy, Event, Grant, Outcome, Tenure};
 use crate::state::State;
 
@@ -22,6 +24,8 @@ pub(crate) struct Step<'a> {
     pub outcome: Outcome,
     /// The part of the entry that is being applied.
     pub part: EndedBy,
+    /// The author of the revisions that this part creates.
+    author: Option<Author>,
     /// The queues in which the set of owners, or an owner's value, changed.
     queues: BTreeSet<Bytes>,
     /// The first sequence number that each attached session used in this entry.
@@ -38,6 +42,7 @@ pub(crate) mod tag {
     pub const SESSION_END: u8 = 5;
     pub const REMEMBER: u8 = 6;
     pub const SINGLE_WRITE: u8 = 7;
+    pub const AUTHOR: u8 = 8;
     pub const LEVEL: u8 = 23;
     pub const END: u8 = 60;
     pub const INSTANCE: u8 = 90;
@@ -50,6 +55,7 @@ impl<'a> Step<'a> {
             wall_ms,
             outcome: Outcome::default(),
             part: EndedBy::Expiry,
+            author: None,
             queues: BTreeSet::new(),
             first_numbers: BTreeMap::new(),
             digest: Digest::default(),
@@ -86,9 +92,14 @@ impl<'a> Step<'a> {
         outcome
     }
 
+    /// Sets the author of the following revisions. Below its level, authors stay unknown.
+    pub fn write_as(&mut self, author: Option<Author>) {
+        self.author = author.filter(|_| self.state.level >= LEVEL_AUTHORS);
+    }
+
     /// Begins a revision.
     pub fn draft(&self) -> Draft {
-        self.state.keyspace.draft(self.wall_ms)
+        self.state.keyspace.draft(self.wall_ms, self.author.as_ref())
     }
 
     /// Writes a key, and updates the key lists of its old and new session.
@@ -136,7 +147,10 @@ impl<'a> Step<'a> {
 
     /// Commits the draft unless it is empty, and returns the newest revision.
     pub fn commit(&mut self, draft: Draft) -> Revision {
-        if let Some(change) = self.state.keyspace.commit(draft) {
+        if let Some(change) = self.state.keyspace.commit(draft, self.author.as_ref()) {
+            if let Some(author) = &self.author {
+                self.digest.tag(tag::AUTHOR).author(author);
+            }
             for Event { version, .. } in &change.events {
                 let version = version.fields();
                 let kind = if version.deleted { tag::DELETE } else { tag::PUT };

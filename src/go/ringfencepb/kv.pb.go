@@ -1619,7 +1619,9 @@ type KeyVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kv    *KeyValue              `protobuf:"bytes,1,opt,name=kv,proto3" json:"kv,omitempty"`
 	// The key was deleted in kv.mod_revision.
-	Deleted       bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Absent if the version was written below feature level 6, or comes from a backup.
+	Author        *Author `protobuf:"bytes,3,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1668,6 +1670,88 @@ func (x *KeyVersion) GetDeleted() bool {
 	return false
 }
 
+func (x *KeyVersion) GetAuthor() *Author {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+// The client that wrote a version, or the reason why the cluster did.
+type Author struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
+	// abandoned claim, or of the last keys of a closed session).
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
+	// `sasl:alice`.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// The IP address from which the client connected, which may be a proxy's.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The client had a member's machine token.
+	MachineToken  bool `protobuf:"varint,4,opt,name=machine_token,json=machineToken,proto3" json:"machine_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Author) Reset() {
+	*x = Author{}
+	mi := &file_ringfence_v1_kv_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Author) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Author) ProtoMessage() {}
+
+func (x *Author) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_kv_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Author.ProtoReflect.Descriptor instead.
+func (*Author) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Author) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Author) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Author) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Author) GetMachineToken() bool {
+	if x != nil {
+		return x.MachineToken
+	}
+	return false
+}
+
 type ImportNodesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 10000, each path once, and parents before their children.
@@ -1680,7 +1764,7 @@ type ImportNodesRequest struct {
 
 func (x *ImportNodesRequest) Reset() {
 	*x = ImportNodesRequest{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[18]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1776,7 @@ func (x *ImportNodesRequest) String() string {
 func (*ImportNodesRequest) ProtoMessage() {}
 
 func (x *ImportNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[18]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1789,7 @@ func (x *ImportNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportNodesRequest.ProtoReflect.Descriptor instead.
 func (*ImportNodesRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ImportNodesRequest) GetNodes() []*ImportedNode {
@@ -1733,7 +1817,7 @@ type ImportNodesResponse struct {
 
 func (x *ImportNodesResponse) Reset() {
 	*x = ImportNodesResponse{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[19]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1829,7 @@ func (x *ImportNodesResponse) String() string {
 func (*ImportNodesResponse) ProtoMessage() {}
 
 func (x *ImportNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[19]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1842,7 @@ func (x *ImportNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportNodesResponse.ProtoReflect.Descriptor instead.
 func (*ImportNodesResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ImportNodesResponse) GetHeader() *ResponseHeader {
@@ -1789,7 +1873,7 @@ type SetNodeAclRequest struct {
 
 func (x *SetNodeAclRequest) Reset() {
 	*x = SetNodeAclRequest{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[20]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1885,7 @@ func (x *SetNodeAclRequest) String() string {
 func (*SetNodeAclRequest) ProtoMessage() {}
 
 func (x *SetNodeAclRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[20]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1898,7 @@ func (x *SetNodeAclRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeAclRequest.ProtoReflect.Descriptor instead.
 func (*SetNodeAclRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetNodeAclRequest) GetPath() string {
@@ -1849,7 +1933,7 @@ type SetNodeAclResponse struct {
 
 func (x *SetNodeAclResponse) Reset() {
 	*x = SetNodeAclResponse{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[21]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1945,7 @@ func (x *SetNodeAclResponse) String() string {
 func (*SetNodeAclResponse) ProtoMessage() {}
 
 func (x *SetNodeAclResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[21]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1958,7 @@ func (x *SetNodeAclResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeAclResponse.ProtoReflect.Descriptor instead.
 func (*SetNodeAclResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetNodeAclResponse) GetHeader() *ResponseHeader {
@@ -1916,7 +2000,7 @@ type ImportedNode struct {
 
 func (x *ImportedNode) Reset() {
 	*x = ImportedNode{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[22]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2012,7 @@ func (x *ImportedNode) String() string {
 func (*ImportedNode) ProtoMessage() {}
 
 func (x *ImportedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[22]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2025,7 @@ func (x *ImportedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedNode.ProtoReflect.Descriptor instead.
 func (*ImportedNode) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportedNode) GetPath() string {
@@ -2014,7 +2098,7 @@ type NodeAclEntry struct {
 
 func (x *NodeAclEntry) Reset() {
 	*x = NodeAclEntry{}
-	mi := &file_ringfence_v1_kv_proto_msgTypes[23]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2026,7 +2110,7 @@ func (x *NodeAclEntry) String() string {
 func (*NodeAclEntry) ProtoMessage() {}
 
 func (x *NodeAclEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_kv_proto_msgTypes[23]
+	mi := &file_ringfence_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2039,7 +2123,7 @@ func (x *NodeAclEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAclEntry.ProtoReflect.Descriptor instead.
 func (*NodeAclEntry) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_ringfence_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NodeAclEntry) GetPermissions() uint32 {
@@ -2196,11 +2280,17 @@ const file_ringfence_v1_kv_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x124\n" +
 	"\bversions\x18\x02 \x03(\v2\x18.ringfence.v1.KeyVersionR\bversions\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12-\n" +
-	"\x12compacted_revision\x18\x04 \x01(\x04R\x11compactedRevision\"N\n" +
+	"\x12compacted_revision\x18\x04 \x01(\x04R\x11compactedRevision\"|\n" +
 	"\n" +
 	"KeyVersion\x12&\n" +
 	"\x02kv\x18\x01 \x01(\v2\x16.ringfence.v1.KeyValueR\x02kv\x12\x18\n" +
-	"\adeleted\x18\x02 \x01(\bR\adeleted\"e\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\x12,\n" +
+	"\x06author\x18\x03 \x01(\v2\x14.ringfence.v1.AuthorR\x06author\"q\n" +
+	"\x06Author\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12#\n" +
+	"\rmachine_token\x18\x04 \x01(\bR\fmachineToken\"e\n" +
 	"\x12ImportNodesRequest\x120\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x1a.ringfence.v1.ImportedNodeR\x05nodes\x12\x1d\n" +
 	"\n" +
@@ -2255,7 +2345,7 @@ func file_ringfence_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_ringfence_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_ringfence_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_ringfence_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_ringfence_v1_kv_proto_goTypes = []any{
 	(RangeRequest_Sort)(0),      // 0: ringfence.v1.RangeRequest.Sort
 	(Compare_Op)(0),             // 1: ringfence.v1.Compare.Op
@@ -2277,28 +2367,29 @@ var file_ringfence_v1_kv_proto_goTypes = []any{
 	(*HistoryRequest)(nil),      // 17: ringfence.v1.HistoryRequest
 	(*HistoryResponse)(nil),     // 18: ringfence.v1.HistoryResponse
 	(*KeyVersion)(nil),          // 19: ringfence.v1.KeyVersion
-	(*ImportNodesRequest)(nil),  // 20: ringfence.v1.ImportNodesRequest
-	(*ImportNodesResponse)(nil), // 21: ringfence.v1.ImportNodesResponse
-	(*SetNodeAclRequest)(nil),   // 22: ringfence.v1.SetNodeAclRequest
-	(*SetNodeAclResponse)(nil),  // 23: ringfence.v1.SetNodeAclResponse
-	(*ImportedNode)(nil),        // 24: ringfence.v1.ImportedNode
-	(*NodeAclEntry)(nil),        // 25: ringfence.v1.NodeAclEntry
-	(Consistency)(0),            // 26: ringfence.v1.Consistency
-	(*ResponseHeader)(nil),      // 27: ringfence.v1.ResponseHeader
-	(*KeyValue)(nil),            // 28: ringfence.v1.KeyValue
-	(*RequestId)(nil),           // 29: ringfence.v1.RequestId
+	(*Author)(nil),              // 20: ringfence.v1.Author
+	(*ImportNodesRequest)(nil),  // 21: ringfence.v1.ImportNodesRequest
+	(*ImportNodesResponse)(nil), // 22: ringfence.v1.ImportNodesResponse
+	(*SetNodeAclRequest)(nil),   // 23: ringfence.v1.SetNodeAclRequest
+	(*SetNodeAclResponse)(nil),  // 24: ringfence.v1.SetNodeAclResponse
+	(*ImportedNode)(nil),        // 25: ringfence.v1.ImportedNode
+	(*NodeAclEntry)(nil),        // 26: ringfence.v1.NodeAclEntry
+	(Consistency)(0),            // 27: ringfence.v1.Consistency
+	(*ResponseHeader)(nil),      // 28: ringfence.v1.ResponseHeader
+	(*KeyValue)(nil),            // 29: ringfence.v1.KeyValue
+	(*RequestId)(nil),           // 30: ringfence.v1.RequestId
 }
 var file_ringfence_v1_kv_proto_depIdxs = []int32{
-	26, // 0: ringfence.v1.RangeRequest.consistency:type_name -> ringfence.v1.Consistency
+	27, // 0: ringfence.v1.RangeRequest.consistency:type_name -> ringfence.v1.Consistency
 	0,  // 1: ringfence.v1.RangeRequest.sort:type_name -> ringfence.v1.RangeRequest.Sort
-	27, // 2: ringfence.v1.RangeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	28, // 3: ringfence.v1.RangeResponse.kvs:type_name -> ringfence.v1.KeyValue
-	29, // 4: ringfence.v1.PutRequest.request_id:type_name -> ringfence.v1.RequestId
-	27, // 5: ringfence.v1.PutResponse.header:type_name -> ringfence.v1.ResponseHeader
-	28, // 6: ringfence.v1.PutResponse.prev_kv:type_name -> ringfence.v1.KeyValue
-	29, // 7: ringfence.v1.DeleteRequest.request_id:type_name -> ringfence.v1.RequestId
-	27, // 8: ringfence.v1.DeleteResponse.header:type_name -> ringfence.v1.ResponseHeader
-	28, // 9: ringfence.v1.DeleteResponse.prev_kvs:type_name -> ringfence.v1.KeyValue
+	28, // 2: ringfence.v1.RangeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	29, // 3: ringfence.v1.RangeResponse.kvs:type_name -> ringfence.v1.KeyValue
+	30, // 4: ringfence.v1.PutRequest.request_id:type_name -> ringfence.v1.RequestId
+	28, // 5: ringfence.v1.PutResponse.header:type_name -> ringfence.v1.ResponseHeader
+	29, // 6: ringfence.v1.PutResponse.prev_kv:type_name -> ringfence.v1.KeyValue
+	30, // 7: ringfence.v1.DeleteRequest.request_id:type_name -> ringfence.v1.RequestId
+	28, // 8: ringfence.v1.DeleteResponse.header:type_name -> ringfence.v1.ResponseHeader
+	29, // 9: ringfence.v1.DeleteResponse.prev_kvs:type_name -> ringfence.v1.KeyValue
 	1,  // 10: ringfence.v1.Compare.op:type_name -> ringfence.v1.Compare.Op
 	2,  // 11: ringfence.v1.TxnOp.range:type_name -> ringfence.v1.RangeRequest
 	4,  // 12: ringfence.v1.TxnOp.put:type_name -> ringfence.v1.PutRequest
@@ -2311,43 +2402,44 @@ var file_ringfence_v1_kv_proto_depIdxs = []int32{
 	8,  // 19: ringfence.v1.TxnRequest.compare:type_name -> ringfence.v1.Compare
 	9,  // 20: ringfence.v1.TxnRequest.then:type_name -> ringfence.v1.TxnOp
 	9,  // 21: ringfence.v1.TxnRequest.else:type_name -> ringfence.v1.TxnOp
-	29, // 22: ringfence.v1.TxnRequest.request_id:type_name -> ringfence.v1.RequestId
-	27, // 23: ringfence.v1.TxnResponse.header:type_name -> ringfence.v1.ResponseHeader
+	30, // 22: ringfence.v1.TxnRequest.request_id:type_name -> ringfence.v1.RequestId
+	28, // 23: ringfence.v1.TxnResponse.header:type_name -> ringfence.v1.ResponseHeader
 	10, // 24: ringfence.v1.TxnResponse.responses:type_name -> ringfence.v1.TxnOpResponse
-	27, // 25: ringfence.v1.CompactResponse.header:type_name -> ringfence.v1.ResponseHeader
-	27, // 26: ringfence.v1.AdvanceResponse.header:type_name -> ringfence.v1.ResponseHeader
-	26, // 27: ringfence.v1.HistoryRequest.consistency:type_name -> ringfence.v1.Consistency
-	27, // 28: ringfence.v1.HistoryResponse.header:type_name -> ringfence.v1.ResponseHeader
+	28, // 25: ringfence.v1.CompactResponse.header:type_name -> ringfence.v1.ResponseHeader
+	28, // 26: ringfence.v1.AdvanceResponse.header:type_name -> ringfence.v1.ResponseHeader
+	27, // 27: ringfence.v1.HistoryRequest.consistency:type_name -> ringfence.v1.Consistency
+	28, // 28: ringfence.v1.HistoryResponse.header:type_name -> ringfence.v1.ResponseHeader
 	19, // 29: ringfence.v1.HistoryResponse.versions:type_name -> ringfence.v1.KeyVersion
-	28, // 30: ringfence.v1.KeyVersion.kv:type_name -> ringfence.v1.KeyValue
-	24, // 31: ringfence.v1.ImportNodesRequest.nodes:type_name -> ringfence.v1.ImportedNode
-	27, // 32: ringfence.v1.ImportNodesResponse.header:type_name -> ringfence.v1.ResponseHeader
-	25, // 33: ringfence.v1.SetNodeAclRequest.acl:type_name -> ringfence.v1.NodeAclEntry
-	27, // 34: ringfence.v1.SetNodeAclResponse.header:type_name -> ringfence.v1.ResponseHeader
-	25, // 35: ringfence.v1.ImportedNode.acl:type_name -> ringfence.v1.NodeAclEntry
-	2,  // 36: ringfence.v1.Kv.Range:input_type -> ringfence.v1.RangeRequest
-	4,  // 37: ringfence.v1.Kv.Put:input_type -> ringfence.v1.PutRequest
-	6,  // 38: ringfence.v1.Kv.Delete:input_type -> ringfence.v1.DeleteRequest
-	11, // 39: ringfence.v1.Kv.Txn:input_type -> ringfence.v1.TxnRequest
-	13, // 40: ringfence.v1.Kv.Compact:input_type -> ringfence.v1.CompactRequest
-	15, // 41: ringfence.v1.Kv.Advance:input_type -> ringfence.v1.AdvanceRequest
-	17, // 42: ringfence.v1.Kv.History:input_type -> ringfence.v1.HistoryRequest
-	20, // 43: ringfence.v1.Kv.ImportNodes:input_type -> ringfence.v1.ImportNodesRequest
-	22, // 44: ringfence.v1.Kv.SetNodeAcl:input_type -> ringfence.v1.SetNodeAclRequest
-	3,  // 45: ringfence.v1.Kv.Range:output_type -> ringfence.v1.RangeResponse
-	5,  // 46: ringfence.v1.Kv.Put:output_type -> ringfence.v1.PutResponse
-	7,  // 47: ringfence.v1.Kv.Delete:output_type -> ringfence.v1.DeleteResponse
-	12, // 48: ringfence.v1.Kv.Txn:output_type -> ringfence.v1.TxnResponse
-	14, // 49: ringfence.v1.Kv.Compact:output_type -> ringfence.v1.CompactResponse
-	16, // 50: ringfence.v1.Kv.Advance:output_type -> ringfence.v1.AdvanceResponse
-	18, // 51: ringfence.v1.Kv.History:output_type -> ringfence.v1.HistoryResponse
-	21, // 52: ringfence.v1.Kv.ImportNodes:output_type -> ringfence.v1.ImportNodesResponse
-	23, // 53: ringfence.v1.Kv.SetNodeAcl:output_type -> ringfence.v1.SetNodeAclResponse
-	45, // [45:54] is the sub-list for method output_type
-	36, // [36:45] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	29, // 30: ringfence.v1.KeyVersion.kv:type_name -> ringfence.v1.KeyValue
+	20, // 31: ringfence.v1.KeyVersion.author:type_name -> ringfence.v1.Author
+	25, // 32: ringfence.v1.ImportNodesRequest.nodes:type_name -> ringfence.v1.ImportedNode
+	28, // 33: ringfence.v1.ImportNodesResponse.header:type_name -> ringfence.v1.ResponseHeader
+	26, // 34: ringfence.v1.SetNodeAclRequest.acl:type_name -> ringfence.v1.NodeAclEntry
+	28, // 35: ringfence.v1.SetNodeAclResponse.header:type_name -> ringfence.v1.ResponseHeader
+	26, // 36: ringfence.v1.ImportedNode.acl:type_name -> ringfence.v1.NodeAclEntry
+	2,  // 37: ringfence.v1.Kv.Range:input_type -> ringfence.v1.RangeRequest
+	4,  // 38: ringfence.v1.Kv.Put:input_type -> ringfence.v1.PutRequest
+	6,  // 39: ringfence.v1.Kv.Delete:input_type -> ringfence.v1.DeleteRequest
+	11, // 40: ringfence.v1.Kv.Txn:input_type -> ringfence.v1.TxnRequest
+	13, // 41: ringfence.v1.Kv.Compact:input_type -> ringfence.v1.CompactRequest
+	15, // 42: ringfence.v1.Kv.Advance:input_type -> ringfence.v1.AdvanceRequest
+	17, // 43: ringfence.v1.Kv.History:input_type -> ringfence.v1.HistoryRequest
+	21, // 44: ringfence.v1.Kv.ImportNodes:input_type -> ringfence.v1.ImportNodesRequest
+	23, // 45: ringfence.v1.Kv.SetNodeAcl:input_type -> ringfence.v1.SetNodeAclRequest
+	3,  // 46: ringfence.v1.Kv.Range:output_type -> ringfence.v1.RangeResponse
+	5,  // 47: ringfence.v1.Kv.Put:output_type -> ringfence.v1.PutResponse
+	7,  // 48: ringfence.v1.Kv.Delete:output_type -> ringfence.v1.DeleteResponse
+	12, // 49: ringfence.v1.Kv.Txn:output_type -> ringfence.v1.TxnResponse
+	14, // 50: ringfence.v1.Kv.Compact:output_type -> ringfence.v1.CompactResponse
+	16, // 51: ringfence.v1.Kv.Advance:output_type -> ringfence.v1.AdvanceResponse
+	18, // 52: ringfence.v1.Kv.History:output_type -> ringfence.v1.HistoryResponse
+	22, // 53: ringfence.v1.Kv.ImportNodes:output_type -> ringfence.v1.ImportNodesResponse
+	24, // 54: ringfence.v1.Kv.SetNodeAcl:output_type -> ringfence.v1.SetNodeAclResponse
+	46, // [46:55] is the sub-list for method output_type
+	37, // [37:46] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_kv_proto_init() }
@@ -2377,14 +2469,14 @@ func file_ringfence_v1_kv_proto_init() {
 		(*TxnOpResponse_Delete)(nil),
 		(*TxnOpResponse_Txn)(nil),
 	}
-	file_ringfence_v1_kv_proto_msgTypes[22].OneofWrappers = []any{}
+	file_ringfence_v1_kv_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_kv_proto_rawDesc), len(file_ringfence_v1_kv_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

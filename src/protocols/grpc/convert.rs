@@ -2,7 +2,7 @@
 //! [`super::convert_request`].
 
 use ringfence_core::{
-    self as core, ClaimView, EventKind, KeyVersion, Mode, OpReply, TxnReply,
+    self as core, Author, ClaimView, EventKind, KeyVersion, Mode, OpReply, TxnReply,
     query::{RangeAnswer, SessionView},
 };
 use ringfence_proto::v1;
@@ -12,6 +12,20 @@ use ringfence_service::Header;
 pub fn response_header(header: Header) -> v1::ResponseHeader {
     let Header { cluster, instance, member, revision, term } = header;
     v1::ResponseHeader { cluster_id: cluster, instance_id: instance, node_id: member, revision, term }
+}
+
+/// Converts a version in a key's history.
+pub fn past_version((version, author): (KeyVersion, Option<Author>)) -> v1::KeyVersion {
+    let author = author.map(|author| {
+        let writer = author.writer().cloned().unwrap_or_default();
+        v1::Author {
+            cause: author.cause().to_owned(),
+            user: writer.user,
+            address: writer.address.map(|address| address.to_string()).unwrap_or_default(),
+            machine_token: writer.is_machine,
+        }
+    });
+    v1::KeyVersion { deleted: version.deleted, kv: Some(key_value(version)), author }
 }
 
 /// Converts a version of a key.

@@ -1,7 +1,7 @@
 //! `ringfence.v1.Kv`.
 
 use ringfence_core::{
-    Command, KeyVersion, Refusal, Span, limits,
+    Command, Refusal, Span, limits,
     query::{KeyHistory, Range, Select, Stats, StatsAnswer},
 };
 use ringfence_proto::v1::{self, kv_server};
@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     answer_size::{fit_txn, respond},
-    convert::{header, key_value, range_response, response_header, txn_response},
+    convert::{header, key_value, past_version, range_response, response_header, txn_response},
     convert_request::{self, freshness, identified, page, underway},
     errors::{Reply, invalid, limit_exceeded, refused, status},
     frontend::Frontend,
@@ -103,10 +103,9 @@ impl kv_server::Kv for Frontend {
         let query = (KeyHistory { key: request.key, limit }, Stats);
         let Counted { answer: (history, StatsAnswer { compacted, .. }), header, held } =
             self.service.read_in_turn(query, freshness).await.map_err(status)?;
-        let version = |version: KeyVersion| v1::KeyVersion { deleted: version.deleted, kv: Some(key_value(version)) };
         let message = v1::HistoryResponse {
             header: Some(response_header(header)),
-            versions: history.versions.into_iter().map(version).collect(),
+            versions: history.versions.into_iter().zip(history.authors).map(past_version).collect(),
             more: history.more,
             compacted_revision: compacted,
         };

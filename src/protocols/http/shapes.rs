@@ -392,3 +392,28 @@ pub struct Cluster {
     /// How to rescue the data, if a majority of the voters has lost its data.
     pub rescue: Option<String>,
 }
+
+/// The client that wrote a version, or the reason why the cluster did.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Author {
+    /// `client`, `session_expiry`, `key_expiry` or `cleanup`.
+    cause: &'static str,
+    /// The client's user; null if anonymous.
+    user: Option<String>,
+    /// The IP address from which the client connected.
+    address: Option<String>,
+    /// Whether the client had a member's machine token.
+    machine_token: bool,
+}
+
+impl From<&ringfence_core::Author> for Author {
+    fn from(author: &ringfence_core::Author) -> Self {
+        let writer = author.writer().cloned().unwrap_or_default();
+        Self {
+            cause: author.cause(),
+            user: Some(writer.user).filter(|user| !user.is_empty()),
+            address: writer.address.map(|address| address.to_string()),
+            machine_token: writer.is_machine,
+        }
+    }
+}

@@ -70,6 +70,16 @@ impl Changes {
         !reorders && later.written().all(fits)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.written().next().is_none()
+    }
+
+    /// Whether a later job writes every key and channel that these changes write.
+    pub fn is_covered_by(&self, later: &Self) -> bool {
+        self.written().all(|(key, _)| later.keys.get(key).is_some_and(|slot| slot.value_written))
+            && self.messages.keys().all(|channel| later.messages.contains_key(channel))
+    }
+
     /// Adds a later job's changes, and returns the approximate growth in bytes.
     pub fn append(&mut self, later: Self) -> usize {
         let mut bytes = 0;

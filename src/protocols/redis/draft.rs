@@ -25,6 +25,8 @@ pub struct Draft {
     /// The changed keys, sorted. The keys of channels aren't included.
     pub changed: Vec<Bytes>,
     pub ops: Vec<Op>,
+    /// The position of the job in whose name the transaction is proposed.
+    pub author: usize,
 }
 
 impl Draft {

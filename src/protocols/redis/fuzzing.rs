@@ -81,7 +81,7 @@ impl Alone {
 
     pub fn draft(&self, work: Work, budget: Budget) -> Draft {
         let mut batch = Batch::new(self.state.clone());
-        batch.add(batch.run(&Job { database: 0, work }, &|_| true, &Subscribers::default(), budget));
+        batch.add(batch.run(&Job { database: 0, work }, &|_| true, &Subscribers::default(), budget), None);
         batch.finish()
     }
 

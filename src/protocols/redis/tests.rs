@@ -53,9 +53,16 @@ impl Alone {
 
     /// Runs the commands, which `; ` separates, until one doesn't fit into the batch.
     fn batch(&self, lines: &str) -> Draft {
+        self.batch_of_machines(lines.split("; ").map(|line| (1, line)))
+    }
+
+    /// Like `batch`, with the number of each command's machine.
+    fn batch_of_machines<'a>(&self, lines: impl IntoIterator<Item = (u8, &'a str)>) -> Draft {
         let mut batch = Batch::new(self.state.clone());
-        for job in lines.split("; ").map(|line| Job { database: 0, work: Work::One(step(line)) }) {
-            if !batch.add(batch.run(&job, &|_| true, &Subscribers::default(), Budget::untimed())) {
+        for (machine, line) in lines {
+            let job = Job { database: 0, work: Work::One(step(line)) };
+            let run = batch.run(&job, &|_| true, &Subscribers::default(), Budget::untimed());
+            if !batch.add(run, Some([10, 0, 0, machine].into())) {
                 break;
             }
         }
@@ -74,6 +81,17 @@ fn commands_answer_as_redis_does() {
         let (request, reply) = line.split_once(" => ").unwrap();
         assert_eq!(alone.ask(request), reply, "{request}");
     }
+}
+
+#[test]
+fn machines_share_a_revision_only_if_one_is_the_last_to_write_each_key() {
+    let shared = |lines: &[(u8, &str)]| {
+        let draft = Alone::new().batch_of_machines(lines.iter().copied());
+        (draft.outcomes.len(), draft.author)
+    };
+    assert_eq!(shared(&[(1, "rpush l 1"), (2, "rpush l 2"), (3, "llen l")]), (3, 1));
+    assert_eq!(shared(&[(1, "rpush l 1"), (1, "set a 1"), (2, "rpush l 2")]), (2, 1));
+    assert_eq!(shared(&[(1, "get a"), (2, "set a 1"), (1, "set b 1")]), (2, 1));
 }
 
 #[test]
@@ -100,7 +118,7 @@ fn only_write_commands_write_and_only_with_permission() {
                 (Job { database: 0, work: Work::One(Step::Command(command, arguments)) }, RefCell::new(vec![]));
             let run = |is_allowed: &dyn Fn(&Need) -> bool| {
                 let mut batch = Batch::new(alone.state.clone());
-                batch.add(batch.run(&job, is_allowed, &Subscribers::default(), Budget::untimed()));
+                batch.add(batch.run(&job, is_allowed, &Subscribers::default(), Budget::untimed()), None);
                 batch.finish()
             };
             let draft = run(&|need| {

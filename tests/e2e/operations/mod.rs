@@ -4,6 +4,7 @@ mod access;
 mod addresses;
 mod audit;
 mod authorization;
+mod authors;
 mod backups;
 mod blocked_logs;
 mod certificates;

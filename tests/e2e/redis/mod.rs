@@ -2,7 +2,7 @@
 //! `scripts/redis`.
 
 mod access;
-mod client;
+pub mod client;
 mod cluster;
 mod expiry;
 mod holders;

@@ -12,6 +12,7 @@
 //! - At or below the compacted revision, a key has at most one version, which isn't a tombstone.
 //! - The history's lists of changes contain exactly the versions above the compacted revision.
 
+pub(crate) mod authors;
 pub(crate) mod history;
 pub(crate) mod packed;
 mod search;
@@ -29,9 +30,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdSet;
 
+use self::authors::{AuthorId, Authors};
 use self::span::Interval;
 use self::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use self::version::KeyVersion;
+use crate::author::Author;
 use crate::command::{Revision, SessionId};
 use crate::outcome::{Change, Event};
 use crate::refusal::Refusal;
@@ -50,6 +53,7 @@ pub(crate) struct Keyspace {
     pub bytes: u64,
     /// Memory used by the live keys; see [`PackedVersion::memory`].
     pub live_memory: u64,
+    pub authors: Authors,
     live: OrdSet<PackedVersion>,
     history: History,
 }
@@ -59,6 +63,7 @@ pub(crate) struct Keyspace {
 pub(crate) struct Draft {
     pub revision: Revision,
     wall_ms: u64,
+    author: Option<AuthorId>,
     events: Vec<Event>,
 }
 
@@ -154,15 +159,21 @@ impl Keyspace {
         self.live.get(key).cloned().map(PastVersion::from).into_iter().chain(self.history.of(key).rev().cloned())
     }
 
+    /// Returns a version's author, if it is known.
+    pub fn author_of(&self, version: &PackedVersion) -> Option<&Author> {
+        self.authors.get(version.author()?)
+    }
+
     /// Begins the next revision.
-    pub fn draft(&self, wall_ms: u64) -> Draft {
-        Draft { revision: self.revision + 1, wall_ms, events: Vec::new() }
+    pub fn draft(&self, wall_ms: u64, author: Option<&Author>) -> Draft {
+        let author = author.map(|author| self.authors.id_for(author));
+        Draft { revision: self.revision + 1, wall_ms, author, events: Vec::new() }
     }
 
     /// Writes a key. `before` must be the key's live version, or `None` if the key doesn't exist.
     pub fn put(&mut self, draft: &mut Draft, written: &KeyWrite<'_>, before: Option<&PackedVersion>) {
         let replaced = before.filter(|_| !written.anew).map(PackedVersion::fields);
-        let version = PackedVersion::from(&KeyVersion {
+        let version = KeyVersion {
             key: written.key,
             value: written.value,
             create_revision: replaced.map_or(draft.revision, |replaced| replaced.create_revision),
@@ -172,7 +183,8 @@ impl Keyspace {
             wall_ms: draft.wall_ms,
             claim: written.claim,
             deleted: false,
-        });
+        };
+        let version = PackedVersion::new(&version, draft.author);
         let replaced = self.live.insert(version.clone());
         debug_assert_eq!(
             replaced.as_ref().map(PackedVersion::mod_revision),
@@ -188,13 +200,14 @@ impl Keyspace {
     /// Deletes a key, and returns its last version.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.live.remove(key)?;
-        let version = PackedVersion::from(&KeyVersion {
+        let tombstone = KeyVersion {
             key: before.key(),
             mod_revision: draft.revision,
             wall_ms: draft.wall_ms,
             deleted: true,
             ..KeyVersion::default()
-        });
+        };
+        let version = PackedVersion::new(&tombstone, draft.author);
         self.history.push([before.clone().into(), version.clone().into()]);
         self.record(draft, version, Some(before.clone()));
         Some(before)
@@ -216,13 +229,17 @@ impl Keyspace {
         self.live_memory = (self.live_memory + after).saturating_sub(before.map_or(0, PackedVersion::memory));
     }
 
-    /// Commits the draft as the next revision, unless it is empty.
-    pub fn commit(&mut self, draft: Draft) -> Option<Arc<Change>> {
+    /// Commits the draft as the next revision, unless it is empty. `author` is the one with which
+    /// the draft began.
+    pub fn commit(&mut self, draft: Draft, author: Option<&Author>) -> Option<Arc<Change>> {
         if draft.events.is_empty() {
             return None;
         }
         debug_assert_eq!(draft.revision, self.revision + 1, "revisions only grow, one by one");
         self.revision = draft.revision;
+        if let Some((id, author)) = draft.author.zip(author) {
+            self.authors.add(id, author, draft.events.len() as u64);
+        }
         self.history.push_revision(draft.events.iter().map(|event| event.version.clone().into()));
         Some(Arc::new(Change { revision: draft.revision, events: draft.events }))
     }
@@ -277,7 +294,12 @@ impl Keyspace {
     /// Discards the versions that were replaced or deleted up to `revision`. The time taken is
     /// proportional to the number of discarded versions.
     pub fn compact(&mut self, revision: Revision) {
-        self.bytes = self.bytes.saturating_sub(self.history.compact(revision));
+        self.history.compact(revision, |discarded| {
+            self.bytes = self.bytes.saturating_sub(discarded.size() as u64);
+            if let Some(author) = discarded.author() {
+                self.authors.release(author);
+            }
+        });
         self.compacted = revision;
     }
 
@@ -292,7 +314,7 @@ impl Keyspace {
     }
 
     /// Returns the versions at or below the compacted revision, in key order.
-    pub fn base(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
+    pub fn base(&self) -> impl Iterator<Item = io::Result<PackedVersion>> + Send + '_ {
         // A key has at most one version at or below the compacted revision. That version is the
         // key's oldest, and may still be live.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
@@ -302,15 +324,25 @@ impl Keyspace {
             older.next_if(|old| alive.is_none_or(|alive| old.key() < alive.key()))
         };
         iter::from_fn(move || match next_older(living.peek()) {
-            Some(old) => Some(self.history.read(old).map(|old| old.unpack()).map_err(io::Error::from)),
-            None => living.next().map(|alive| Ok(alive.unpack())),
+            Some(old) => Some(self.history.read(old).map_err(io::Error::from)),
+            None => living.next().map(|alive| Ok(alive.clone())),
         })
     }
 
     /// Returns the versions above the compacted revision, in the order in which they were written.
-    pub fn later(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
+    pub fn later(&self) -> impl Iterator<Item = io::Result<PackedVersion>> + Send + '_ {
         let versions = self.history.revisions_from(0).flat_map(|revision| revision.versions());
-        versions.map(|version| Ok(self.history.read(version)?.unpack()))
+        versions.map(|version| Ok(self.history.read(version)?))
+    }
+
+    /// Packs a version from a snapshot for [`Self::restore`], and counts it for its author.
+    pub fn adopt(&mut self, version: &KeyVersion, author: Option<&Author>) -> PackedVersion {
+        let id = author.map(|author| {
+            let id = self.authors.id_for(author);
+            self.authors.add(id, author, 1);
+            id
+        });
+        PackedVersion::new(version, id)
     }
 
     /// Restores versions from a snapshot. Call it first for each single version from

@@ -7,7 +7,8 @@
 //! 2. The flags (one byte).
 //! 3. The total length of the numbers (one byte).
 //! 4. The numbers, as varints: the mod revision, the mod revision minus the create revision, the
-//!    version, the wall clock, and the session id if the key has a session.
+//!    version, the wall clock, the session id if the key has a session, and the author's number if
+//!    the author is known.
 //! 5. The value.
 //!
 //! No snapshot or log uses this layout, so the layout may change.
@@ -18,12 +19,13 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::authors::AuthorId;
 use super::version::KeyVersion;
 use crate::command::{Revision, SessionId, Token};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
-/// The maximum length of a version's five varints.
-pub(super) const NUMBERS_BYTES_MAX: usize = 5 * 10;
+/// The maximum length of a version's six varints.
+pub(super) const NUMBERS_BYTES_MAX: usize = 6 * 10;
 /// Versions up to this size are assembled on the stack.
 const SMALL_BYTES: usize = 512;
 
@@ -36,14 +38,16 @@ mod flag {
     pub const SESSION: u8 = 1;
     pub const CLAIM: u8 = 2;
     pub const DELETED: u8 = 4;
+    // 8 marks the stub of a spilled version.
+    pub const AUTHOR: u8 = 16;
 }
 
 /// A packed version. Equality and order compare only the key.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedVersion(Arc<[u8]>);
 
-impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
-    fn from(version: &KeyVersion<B>) -> Self {
+impl PackedVersion {
+    pub fn new<B: AsRef<[u8]>>(version: &KeyVersion<B>, author: Option<AuthorId>) -> Self {
         let (key, value) = (version.key.as_ref(), version.value.as_ref());
         let bytes_max = LENGTH_BYTES + key.len() + 2 + NUMBERS_BYTES_MAX + value.len();
         let (mut small, mut large) = ([0; SMALL_BYTES], Vec::new());
@@ -62,6 +66,7 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
                 (version.session.is_some(), flag::SESSION),
                 (version.claim, flag::CLAIM),
                 (version.deleted, flag::DELETED),
+                (author.is_some(), flag::AUTHOR),
             ];
             rest.put_u8(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
             let before = rest.len();
@@ -75,6 +80,9 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
             if let Some(session) = version.session {
                 put_varint(&mut rest, session.0);
             }
+            if let Some(author) = author {
+                put_varint(&mut rest, author.get());
+            }
             let numbers = before - 1 - rest.len();
             rest.put_slice(value);
             (before, numbers, rest.len())
@@ -82,9 +90,7 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
         bytes[bytes.len() - before] = numbers as u8;
         Self(Arc::from(&bytes[..bytes.len() - left]))
     }
-}
 
-impl PackedVersion {
     /// Rebuilds a version from the bytes that [`Self::as_ref`] returned.
     pub(super) fn from_bytes(bytes: &[u8]) -> Self {
         Self(Arc::from(bytes))
@@ -167,6 +173,14 @@ impl PackedVersion {
 
     pub fn is_deleted(&self) -> bool {
         self.after_key().0 & flag::DELETED != 0
+    }
+
+    /// Returns the author's number. It is the last varint, also in the stub of a spilled version.
+    pub fn author(&self) -> Option<AuthorId> {
+        let (flags, numbers, _) = self.after_key();
+        let (_, earlier) = numbers.split_last().filter(|_| flags & flag::AUTHOR != 0)?;
+        let start = earlier.iter().rposition(|byte| byte & 0x80 == 0).map_or(0, |end| end + 1);
+        AuthorId::new(take_varint(&mut &numbers[start..]))
     }
 
     /// Bytes of key and value.
@@ -282,7 +296,8 @@ mod tests {
                 claim: nth % 3 == 0,
                 deleted: nth % 4 == 0,
             };
-            let packed = PackedVersion::from(&version);
+            let packed = PackedVersion::new(&version, AuthorId::new(other));
+            assert_eq!(packed.author(), AuthorId::new(other));
             assert_eq!(packed.unpack(), version);
             assert_eq!(packed.unpack_key(), KeyVersion { value: Bytes::new(), ..version.clone() });
             assert_eq!((packed.key(), packed.value()), (&version.key[..], &version.value[..]));
@@ -297,7 +312,7 @@ mod tests {
     #[test]
     fn versions_are_in_the_order_of_their_keys() {
         let keys: [&[u8]; 5] = [b"", b"a", b"a/b", b"aa", b"b"];
-        let version = |key| PackedVersion::from(&KeyVersion { key, value: &b"zz"[..], ..KeyVersion::default() });
+        let version = |key| PackedVersion::new(&KeyVersion { key, value: &b"zz"[..], ..KeyVersion::default() }, None);
         let mut packed: Vec<_> = keys.iter().rev().map(|key| version(*key)).collect();
         packed.sort();
         assert!(packed.iter().map(PackedVersion::key).eq(keys));

@@ -1,6 +1,6 @@
 //! The keyspace's invariants, checked one by one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::{Keyspace, PackedVersion, PastVersion, Unreadable, name};
@@ -38,11 +38,21 @@ impl Keyspace {
         if live != self.live_memory {
             return Err(format!("live keys take {live} bytes of memory, counted as {}", self.live_memory));
         }
+        self.verify_authors()?;
         let listed = self.verify_revisions()?;
         if listed != later || bytes != self.bytes {
             return Err(format!("{listed} versions in revisions for {later}, {bytes} bytes for {}", self.bytes));
         }
         Ok(())
+    }
+
+    fn verify_authors(&self) -> Result<(), String> {
+        let past = self.history.keys().flat_map(|versions| versions.iter()).filter_map(PastVersion::author);
+        let mut counts = BTreeMap::new();
+        for author in past.chain(self.live.iter().filter_map(PackedVersion::author)) {
+            *counts.entry(author).or_default() += 1;
+        }
+        self.authors.verify(&counts)
     }
 
     fn verify_revisions(&self) -> Result<usize, String> {

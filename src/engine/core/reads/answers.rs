@@ -34,7 +34,9 @@ impl Query for KeyHistory {
                 answer.more = true;
                 break;
             }
-            answer.versions.push(state.keyspace.read(&version, version.mod_revision())?.unpack());
+            let version = state.keyspace.read(&version, version.mod_revision())?;
+            answer.versions.push(version.unpack());
+            answer.authors.push(state.keyspace.author_of(&version).cloned());
         }
         Ok(answer)
     }
@@ -227,7 +229,7 @@ impl Query for Memory {
 
     fn answer(&self, state: &State) -> Result<MemoryAnswer, Refusal> {
         let keys = state.keyspace.live_memory + state.ends.memory + state.nodes.memory;
-        Ok(MemoryAnswer { keys, sessions: state.sessions.counted_memory() })
+        Ok(MemoryAnswer { keys, sessions: state.sessions.counted_memory(), authors: state.keyspace.authors.memory })
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::author::Author;
 use crate::command::{SessionId, SessionKind};
 use crate::levels::LEVEL_LARGE_TREE;
 use crate::limits::{DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
@@ -25,11 +26,13 @@ impl Step<'_> {
                 break;
             }
             sessions += 1;
-            self.part = if deadline_ms == CLOSED_MS { EndedBy::EarlierClose } else { EndedBy::Expiry };
+            let is_closed = deadline_ms == CLOSED_MS;
+            self.part = if is_closed { EndedBy::EarlierClose } else { EndedBy::Expiry };
+            self.write_as(Some(if is_closed { Author::Cleanup } else { Author::SessionExpiry }));
             #[cfg(madsim)]
             let granted = self.outcome.granted.len();
             keys += self.end_session_or_part(id);
-            if deadline_ms != CLOSED_MS && self.state.sessions.get(id).is_none() {
+            if !is_closed && self.state.sessions.get(id).is_none() {
                 self.outcome.expired.push(id);
             }
             #[cfg(madsim)]
@@ -43,6 +46,7 @@ impl Step<'_> {
     }
 
     fn expire_keys(&mut self, keys_max: usize) {
+        self.write_as(Some(Author::KeyExpiry));
         let (mut draft, mut keys) = (self.draft(), 0);
         while keys < keys_max {
             let due = self.state.ends.first().filter(|(end_ms, _)| *end_ms <= self.state.clock_ms);

@@ -5,7 +5,7 @@
 //! 1. One [`Header`].
 //! 2. The versions at or below the compacted revision, in key order.
 //! 3. All later versions, in the order in which they were written. This preserves the order of the
-//!    events within a revision.
+//!    events within a revision. In both lists, a record names the author whenever that changes.
 //! 4. Each session, followed by its stored replies in sequence order. Then the replies to the
 //!    writes without a session, sorted by id.
 //! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
@@ -32,11 +32,12 @@ use bytes::Bytes;
 pub use self::restore::Damaged;
 
 use crate::access::{Revoked, Role, User};
+use crate::author::Author;
 use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
 use crate::command::{Mode, Revision, SessionId, SessionKind, Token, WriteId};
 use crate::keyspace::version::KeyVersion;
-use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_SINGLE_WRITES};
+use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_SINGLE_WRITES};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -53,6 +54,9 @@ pub enum Record {
     Header(Header),
     /// One version of one key, tombstones included.
     Version(KeyVersion),
+    /// The author of the following versions. Until the first such record, it is unknown. Backups
+    /// omit it.
+    Author(Option<Author>),
     /// One session.
     Session(Session),
     /// One reply in the retry table of the preceding session.
@@ -233,8 +237,7 @@ impl State {
             rules: self.rules.revision,
             enforced: self.rules.enforced,
         });
-        let versions = self.keyspace.base().chain(self.keyspace.later());
-        let versions = versions.map(|version| Ok(Record::Version(version?)));
+        let versions = self.version_records(level >= LEVEL_AUTHORS);
         let sessions = self
             .sessions
             .with_deadlines()
@@ -275,6 +278,18 @@ impl State {
             }
             None => Ok(Record::Trailer(Trailer { records })),
         }))
+    }
+
+    fn version_records(&self, with_authors: bool) -> impl Iterator<Item = io::Result<Record>> + Send + '_ {
+        let mut last = None;
+        self.keyspace.base().chain(self.keyspace.later()).flat_map(move |version| {
+            let changed = version.as_ref().ok().filter(|version| with_authors && version.author() != last);
+            let author = changed.map(|version| {
+                last = version.author();
+                Ok(Record::Author(self.keyspace.author_of(version).cloned()))
+            });
+            author.into_iter().chain([version.map(|version| Record::Version(version.unpack()))])
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::access::{AccessChange, Revoked, Role, Rules, User};
+use crate::author::Author;
 use crate::claims::calls::{CLAIM_CALLS_MAX, Call};
 use crate::claims::keys::{claim_key, split_claim_key};
 use crate::claims::queues::QueuedClaim;
@@ -15,7 +16,7 @@ use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::span::below;
 use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
+use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
 use crate::limits;
 use crate::sessions;
 use crate::sessions::first_reply::FirstReply;
@@ -65,6 +66,8 @@ struct Restoring {
     /// The revision that is currently being read. `versions` collects its versions.
     revision: Revision,
     versions: Vec<PackedVersion>,
+    /// The author of the next version.
+    author: Option<Author>,
     /// The number of owners of each semaphore with explicitly set permits.
     owners: BTreeMap<Bytes, usize>,
     /// The name and token of the claim whose calls may follow.
@@ -77,7 +80,7 @@ impl Restoring {
     fn add(&mut self, record: Record) -> Result<(), String> {
         let kind = match record {
             Record::Header(_) => 0,
-            Record::Version(_) => 1,
+            Record::Version(_) | Record::Author(_) => 1,
             Record::Session(_) | Record::Remembered(_) | Record::SingleWrite(_) => 2,
             Record::Permits(_) => 3,
             Record::Claim(_) | Record::Calls(_) => 4,
@@ -96,6 +99,11 @@ impl Restoring {
         match record {
             Record::Header(header) => self.header(&header),
             Record::Version(version) => self.version(&version),
+            Record::Author(author) if self.state.level >= LEVEL_AUTHORS => {
+                self.author = author;
+                Ok(())
+            }
+            Record::Author(_) => Err("an author is below its level".to_owned()),
             Record::Session(session) => self.session(session),
             Record::Remembered(remembered) => self.remembered(remembered),
             Record::SingleWrite(write) => self.single_write(&write),
@@ -148,7 +156,7 @@ impl Restoring {
         if let Some(session) = version.session.filter(|_| version.deleted) {
             return Err(format!("a deleted key is bound to session {session}"));
         }
-        self.versions.push(PackedVersion::from(version));
+        self.versions.push(self.state.keyspace.adopt(version, self.author.as_ref()));
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
     Caller, Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
-    SessionKind, State, Txn, WriteId,
+    SessionKind, State, Txn, WriteId, Writer,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
     query::Stats,
@@ -139,7 +139,8 @@ fn level_6() {
     requests.push(Request { by, ..Command::AdvanceRevision { to: 0 }.into() });
     let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("single", "write"))], ..Txn::default() });
     let by = Some(Caller { is_machine: true, ..Caller::default() });
-    requests.push(Request { write_id: Some(WriteId { revision: 1, random: 7 }), by, ..put.into() });
+    let writer = Some(Writer { address: Some([10, 0, 0, 7].into()), user: user(), is_machine: true });
+    requests.push(Request { write_id: Some(WriteId { revision: 1, random: 7 }), by, writer, ..put.into() });
     assert!(requests[1..].iter().all(|request| request.level() == 6));
     let mut state = state();
     let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.clone() }).replies;
@@ -151,6 +152,8 @@ fn level_6() {
     let is_new = |record| matches!(record, Ok(Record::OldPassword(..) | Record::Revocation(..)));
     let is_single = |record| matches!(record, Ok(Record::SingleWrite(_)));
     assert!(state.records().any(is_single) && !state.backup_records().any(is_single));
+    let is_author = |record| matches!(record, Ok(Record::Author(_)));
+    assert!(state.records().any(is_author) && !state.backup_records().any(is_author));
     assert!(state.records().any(is_new) && !state.backup_records().any(is_new));
     assert_eq!(state.backup_level(), 2);
 }

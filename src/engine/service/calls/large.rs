@@ -7,7 +7,7 @@
 
 use futures::future::BoxFuture;
 use ringfence_core::{
-    KeyVersion, Op, OpReply, Refusal, Txn, TxnReply,
+    Author, KeyVersion, Op, OpReply, Refusal, Txn, TxnReply,
     query::{HistoryAnswer, KeyHistory, Query, Range, RangeAnswer, ReadTxn, Stats, StatsAnswer, WholeRange},
 };
 use ringfence_replica::Replica;
@@ -58,7 +58,10 @@ impl Large for (KeyHistory, Stats) {
     }
 
     fn size((history, _): &(HistoryAnswer, StatsAnswer)) -> Size {
-        size_of(&history.versions)
+        const AUTHOR_FIXED: usize = 64;
+        let writers = history.authors.iter().flatten().filter_map(Author::writer);
+        let author_bytes: usize = writers.map(|writer| AUTHOR_FIXED + writer.user.len()).sum();
+        Size::Bytes(wire_bytes(&history.versions) + author_bytes)
     }
 }
 

@@ -220,7 +220,7 @@ pub fn weight(request: &Request) -> usize {
         | Command::RaiseLevel { .. }
         | Command::SetInstance { .. } => 0,
     };
-    FIXED + command
+    FIXED + command + request.writer.as_ref().map_or(0, |writer| writer.user.len())
 }
 
 fn access_weight(change: &AccessChange) -> usize {

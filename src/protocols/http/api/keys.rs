@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     Problem,
-    shapes::{Key, KeyName},
+    shapes::{Author, Key, KeyName},
 };
 
 /// Media types of a value.
@@ -115,6 +115,8 @@ struct Version {
     #[serde(flatten)]
     key: Key,
     deleted: bool,
+    /// Null if the version was written below feature level 6, or comes from a backup.
+    author: Option<Author>,
 }
 
 /// A key's versions.
@@ -199,8 +201,12 @@ async fn history(ask: Ask) -> Answer {
     let limit = ask.limit().min(HISTORY_VERSIONS_MAX);
     let query = (KeyHistory { key: ask.name.clone(), limit }, Stats);
     let Counted { answer: (answer, _), header, held } = ask.service.read_in_turn(query, ask.freshness()).await?;
-    let version = |version: &KeyVersion| Version { key: version.into(), deleted: version.deleted };
-    let versions = answer.versions.iter().map(version).collect();
+    let version = |(version, author): (&KeyVersion, &Option<_>)| Version {
+        key: version.into(),
+        deleted: version.deleted,
+        author: author.as_ref().map(Author::from),
+    };
+    let versions = answer.versions.iter().zip(&answer.authors).map(version).collect();
     let found = Found::Versions(Versions { versions, more: answer.more, revision: header.revision });
     Ok(holding(ask.found(&found)?, held))
 }

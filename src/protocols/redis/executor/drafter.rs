@@ -54,7 +54,7 @@ impl Drafter {
             (batch, run) = self.run(batch, task, tier).await?;
             if tier != Tier::Slow && matches!(run.outcome.reply, Err(Halt::Exceeded(_))) {
                 task.progress.lock().tier = if tier == Tier::Small { Tier::Wide } else { Tier::Slow };
-            } else if batch.add(run) && !is_alone {
+            } else if batch.add(run, task.service.principal().address()) && !is_alone {
                 tasks = rest;
             } else {
                 break;

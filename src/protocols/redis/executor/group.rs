@@ -93,7 +93,6 @@ impl Group<'_> {
         }
         self.parts.conflicts.wait(self.ticket, &self.keys).await;
         let tasks: Vec<_> = self.entries.iter().flat_map(|entry| entry.tasks.iter().cloned()).collect();
-        let service = tasks[0].service.uncounted();
         let known = self.entries[0].draft.take().filter(|_| self.entries.len() == 1);
         let draft = match known.filter(|draft| draft.is_valid_in(&self.parts.replica.state().1)) {
             Some(draft) => draft,
@@ -103,6 +102,7 @@ impl Group<'_> {
             },
         };
         let tasks = &tasks[..draft.outcomes.len()];
+        let service = tasks[draft.author].service.uncounted();
         // Each entry's draft is good for one attempt at most.
         self.entries.iter_mut().for_each(|entry| entry.draft = None);
         let needs_clock = draft.seen.clock || !draft.seen.lists.is_empty();

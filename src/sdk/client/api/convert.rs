@@ -104,14 +104,20 @@ fn op_result(answer: v1::TxnOpResponse, revision: Revision) -> Result<OpResult> 
 pub(crate) fn history(answer: v1::HistoryResponse) -> History {
     History {
         revision: answer.revision(),
-        versions: answer
-            .versions
-            .into_iter()
-            .map(|version| KeyVersion { kv: version.kv.map(key_value).unwrap_or_default(), deleted: version.deleted })
-            .collect(),
+        versions: answer.versions.into_iter().map(past_version).collect(),
         more: answer.more,
         compacted: answer.compacted_revision,
     }
+}
+
+fn past_version(version: v1::KeyVersion) -> KeyVersion {
+    let author = version.author.map(|author| Author {
+        cause: author.cause,
+        user: Some(author.user).filter(|user| !user.is_empty()),
+        address: author.address.parse().ok(),
+        machine_token: author.machine_token,
+    });
+    KeyVersion { kv: version.kv.map(key_value).unwrap_or_default(), deleted: version.deleted, author }
 }
 
 pub(crate) fn session_info(info: v1::SessionInfo) -> SessionInfo {

@@ -1,6 +1,6 @@
 //! The results of calls: plain structs, separate from the wire types.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
 
@@ -36,6 +36,23 @@ pub struct KeyVersion {
     pub kv: KeyValue,
     /// The key was deleted in `kv.mod_revision`.
     pub deleted: bool,
+    /// `None` if the version was written below feature level 6, or comes from a backup.
+    pub author: Option<Author>,
+}
+
+/// The client that wrote a version, or the reason why the cluster did.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Author {
+    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
+    /// abandoned claim, or of the last keys of a closed session).
+    pub cause: String,
+    /// The client's user; `None` if anonymous.
+    pub user: Option<String>,
+    /// The address from which the client connected, which may be a proxy's.
+    pub address: Option<IpAddr>,
+    /// The client had a member's machine token.
+    pub machine_token: bool,
 }
 
 /// How a claim shares its name with others.

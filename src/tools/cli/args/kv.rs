@@ -64,7 +64,7 @@ last key backwards. That also happens by itself if more than 127 claims are amon
   ringfence kv delete jobs/ --prefix --in-parts    any number of keys
   ringfence kv delete zk/queue/ --prefix           all nodes below /queue")]
     Delete(DeleteArgs),
-    /// Show the versions of one key, newest first, back to the last compaction.
+    /// Show who changed or deleted a key, newest version first, back to the last compaction.
     #[command(after_help = "\
 Examples:
   ringfence kv history config/rate

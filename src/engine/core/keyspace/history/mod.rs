@@ -175,11 +175,9 @@ impl History {
         too_many.last().map(RevisionVersions::revision)
     }
 
-    /// Discards the versions that were replaced or deleted up to `revision`, and returns the total
-    /// size of their keys and values. The time taken is proportional to the number of discarded
-    /// versions.
-    pub fn compact(&mut self, revision: Revision) -> u64 {
-        let mut forgotten = 0;
+    /// Discards the versions that were replaced or deleted up to `revision`, and shows each to
+    /// `discarded`. The time taken is proportional to their number.
+    pub fn compact(&mut self, revision: Revision, mut discarded: impl FnMut(&PastVersion)) {
         while self.revisions.front().is_some_and(|oldest| oldest.revision() <= revision)
             && let Some(oldest) = self.revisions.pop_front()
         {
@@ -188,29 +186,27 @@ impl History {
                 // Discard the key's earlier versions. If this version is a tombstone, discard it
                 // too.
                 let upto = oldest.revision() - u64::from(!version.is_deleted());
-                forgotten += self.forget(version.key(), upto);
+                self.forget(version.key(), upto, &mut discarded);
             }
         }
         self.spills.forget(revision);
-        forgotten
     }
 
-    /// Discards a key's versions up to a revision, and returns the bytes of their keys and values.
-    fn forget(&mut self, key: &[u8], upto: Revision) -> u64 {
-        let Some(versions) = self.by_key.get_mut(key) else { return 0 };
+    /// Discards a key's versions up to a revision.
+    fn forget(&mut self, key: &[u8], upto: Revision, mut discarded: impl FnMut(&PastVersion)) {
+        let Some(versions) = self.by_key.get_mut(key) else { return };
         let is_old = |version: &PastVersion| version.mod_revision() <= upto;
         if !versions.get(0).is_some_and(is_old) {
-            return 0;
+            return;
         }
-        let (versions, mut bytes) = (Arc::make_mut(versions), 0);
+        let versions = Arc::make_mut(versions);
         while let Some(oldest) = versions.get(0).filter(|oldest| is_old(oldest)) {
-            bytes += oldest.size() as u64;
+            discarded(oldest);
             versions.pop_oldest();
         }
         if versions.len() == 0 {
             self.by_key.remove(key);
         }
-        bytes
     }
 
     /// Returns the complete version. If the version was spilled, reads it back from the spill file.

@@ -2,13 +2,14 @@
 //! [spilled](crate::keyspace::spill) version.
 //!
 //! A stub begins like any packed version, with the key, the flags and the revision. After those,
-//! the stub holds the location of the complete version.
+//! the stub holds the location of the complete version, and the author's number.
 
 use std::borrow::Borrow;
 
 use bytes::Bytes;
 
 use crate::command::Revision;
+use crate::keyspace::authors::AuthorId;
 use crate::keyspace::packed::{NUMBERS_BYTES_MAX, PackedVersion, put_varint, take_varint};
 
 /// The flag that marks a stub, in the flags byte of a packed version.
@@ -62,6 +63,10 @@ impl PastVersion {
         self.0.is_deleted()
     }
 
+    pub fn author(&self) -> Option<AuthorId> {
+        self.0.author()
+    }
+
     pub fn is_spilled(&self) -> bool {
         self.location().is_some()
     }
@@ -90,7 +95,7 @@ impl PastVersion {
         let SpillLocation { spill, offset, size, .. } = location;
         let numbers = [version.mod_revision(), spill, offset, size, location.bytes - size];
         let begin = bytes.len();
-        numbers.into_iter().for_each(|number| put_varint(&mut bytes, number));
+        numbers.into_iter().chain(version.author().map(AuthorId::get)).for_each(|number| put_varint(&mut bytes, number));
         bytes[begin - 1] = (bytes.len() - begin) as u8;
         Self(PackedVersion::from_bytes(&bytes))
     }

@@ -11,7 +11,7 @@ use ringfence_core::query::{
 };
 use ringfence_core::{
     Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
-    RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which, WriteId,
+    RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which, WriteId, Writer,
 };
 
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
@@ -24,7 +24,8 @@ pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let by = args.take_key("by").map(caller).transpose()?;
     let connection = key_number(args, "over")?.unwrap_or(0);
     let write_id = args.take_key("write").map(write_id).transpose()?;
-    let first = Request { id, write_id, by, connection, command: command(name, args)? };
+    let writer = args.take_key("from").map(writer).transpose()?;
+    let first = Request { id, write_id, by, writer, connection, command: command(name, args)? };
     let count = key_number(args, "count")?.unwrap_or(1);
     let mut requests = vec![first; count as usize];
     for (at, request) in requests.iter_mut().enumerate() {
@@ -383,4 +384,10 @@ fn range(name: &str, args: &mut Words<'_>) -> Parsed<Range> {
     let [keys_only, count_only, descending, whole] = flags(args, ["keys", "count", "descending", "whole"])?;
     let limit = key_number(args, "limit")?.map_or(if whole { usize::MAX } else { 10_000 }, |limit| limit as usize);
     Ok(Range { select, limit, keys_only, count_only, revision, descending, sort, filter, whole })
+}
+
+/// Parses `USER@ADDRESS`.
+fn writer(text: &str) -> Parsed<Writer> {
+    let (user, address) = text.split_once('@').ok_or("a writer is USER@ADDRESS")?;
+    Ok(Writer { address: Some(address.parse()?), user: user.to_owned(), is_machine: false })
 }

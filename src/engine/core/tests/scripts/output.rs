@@ -174,14 +174,20 @@ pub fn range(query: &Range, answer: &RangeAnswer) -> String {
 
 pub fn history(answer: &HistoryAnswer) -> String {
     let mut out = String::new();
-    for version in &answer.versions {
+    for (version, by) in answer.versions.iter().zip(&answer.authors) {
         let deletion = format!("{} was deleted in {}", text(&version.key), version.mod_revision);
-        line(&mut out, &if version.deleted { deletion } else { key_line(version) });
+        let by = by.as_ref().map(|by| format!("; by {}", author(by))).unwrap_or_default();
+        line(&mut out, &(if version.deleted { deletion } else { key_line(version) } + &by));
     }
     if answer.more {
         line(&mut out, "and there are more");
     }
     if out.is_empty() { "nothing".to_owned() } else { out }
+}
+
+pub fn author(author: &ringfence_core::Author) -> String {
+    let client = author.writer().and_then(|writer| Some(format!("{}@{}", writer.user, writer.address?)));
+    client.unwrap_or_else(|| author.cause().to_owned())
 }
 
 /// Formats a session's principal and kind.

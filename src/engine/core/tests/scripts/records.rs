@@ -50,6 +50,7 @@ pub fn line(record: &Record) -> String {
         Record::Permits(permits) => {
             format!("permits: {} of {}, with {} owners", permits.permits, text(&permits.name), permits.owners)
         }
+        Record::Author(by) => format!("author: {}", by.as_ref().map_or("unknown".to_owned(), crate::output::author)),
         Record::Calls(calls) => format!("calls: {calls:?}"),
         Record::Claim(claim) => format!(
             "claim: {}, token {}, session {}, suffix {}, {:?}, attempt {}, granted at {}",

@@ -21,6 +21,7 @@ mod needs;
 pub(super) mod principal;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use ringfence_core::{
     Caller, Command, Op, Refusal, Reply, Request, SessionId, Span, Txn,
@@ -39,6 +40,7 @@ pub(crate) use self::{
     leases::{allow_renewal, find_attached},
     needs::{everything, tree_keys},
     principal::has_tree,
+    writer::writer,
 };
 use crate::{
     errors::{Result, ServiceError},
@@ -65,7 +67,7 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
         member.confirm(check).await?;
         leases::allow(member, principal, request).await?;
     }
-    let mut allowed = request.clone();
+    let mut allowed = Request { writer: writer(member, principal, &request.command), ..request.clone() };
     match &mut allowed.command {
         Command::OpenSession(opened) if has_rules => opened.principal = principal.name().to_owned(),
         Command::Txn(txn) if enforced => spare_claims(member, principal, txn),

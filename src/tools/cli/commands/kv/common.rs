@@ -23,3 +23,9 @@ pub fn odd_answer() -> Failure {
     Failure::new(exit::INTERNAL, "PROTOCOL", "the answer doesn't match the request")
         .next("check with `ringfence --version` and `ringfence cluster status` that the versions are compatible")
 }
+
+/// The failure for a key that doesn't exist.
+pub fn no_key(key: &[u8]) -> Failure {
+    Failure::no("NO_SUCH_KEY", format!("there is no key `{}`", escape(key)))
+        .next("`ringfence kv list PREFIX` shows the existing keys")
+}

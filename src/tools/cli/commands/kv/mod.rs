@@ -1,8 +1,9 @@
-//! `ringfence kv` and its subcommands `put`, `get`, `delete`, `history`, `txn` and `compact`.
-//! `kv list` is in [`crate::commands::kv::list`].
+//! `ringfence kv` and its subcommands `put`, `get`, `delete`, `txn` and `compact`. `kv list` and
+//! `kv history` have files of their own.
 
 mod common;
 mod fence;
+mod history;
 pub mod list;
 mod sweep;
 pub mod txn_json;
@@ -12,19 +13,19 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use ringfence_client::{
-    DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
+    DeleteOptions, DeleteResult, GetOptions, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
 };
 
 pub use self::common::bytes_of;
-use self::common::odd_answer;
+use self::common::{no_key, odd_answer};
 use self::fence::Fence;
-use crate::args::kv::{DeleteArgs, GetArgs, HistoryArgs, KvCommand, PutArgs, TxnArgs};
+use crate::args::kv::{DeleteArgs, GetArgs, KvCommand, PutArgs, TxnArgs};
 use crate::context::{Context, Done, freshness};
 use crate::options::Optional;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::shapes;
-use crate::output::{Object, Output, Table, escape, wall_time};
+use crate::output::{Object, Output, escape};
 
 /// Maximum bytes to read for a value or a transaction. The cluster's own limit is far lower, so
 /// oversized input normally gets the cluster's error, which names that limit.
@@ -37,7 +38,7 @@ pub async fn run(context: &Context, command: KvCommand) -> Done {
         KvCommand::Get(args) => get(context, args).await,
         KvCommand::List(args) => list::run(context, args).await,
         KvCommand::Delete(args) => delete(context, args).await,
-        KvCommand::History(args) => history(context, args).await,
+        KvCommand::History(args) => history::run(context, args).await,
         KvCommand::Txn(args) => txn(context, args).await,
         KvCommand::Compact { revision } => {
             let newest = context.client.kv().compact(revision).await?;
@@ -101,11 +102,6 @@ async fn get(context: &Context, args: GetArgs) -> Done {
     Ok(exit::DONE)
 }
 
-fn no_key(key: &[u8]) -> Failure {
-    Failure::no("NO_SUCH_KEY", format!("there is no key `{}`", escape(key)))
-        .next("`ringfence kv list PREFIX` shows the existing keys")
-}
-
 async fn delete(context: &Context, args: DeleteArgs) -> Done {
     let key = bytes_of(&args.key, args.base64)?;
     let (options, span) = match &args.to {
@@ -147,32 +143,6 @@ fn delete_line(result: &DeleteResult) -> String {
         line.push_str(&format!("\n{}  {}", escape(&kv.key), escape(&kv.value)));
     }
     line
-}
-
-async fn history(context: &Context, args: HistoryArgs) -> Done {
-    let key = bytes_of(&args.key, args.base64)?;
-    let history = context.reading(args.read).kv().history(&key, args.limit).await?;
-    if history.versions.is_empty() {
-        return Err(no_key(&key));
-    }
-    let object = |version: &KeyVersion| shapes::key(&version.kv).field("deleted", version.deleted);
-    let table = Table {
-        header: &["REVISION", "VERSION", "WHEN", "VALUE"],
-        row: |version: &KeyVersion| {
-            let kv = &version.kv;
-            let (number, value) = if version.deleted {
-                ("-".to_owned(), "(deleted)".to_owned())
-            } else {
-                (kv.version.to_string(), escape(&kv.value))
-            };
-            vec![kv.mod_revision.to_string(), number, wall_time(kv.modified_wall_ms), value]
-        },
-    };
-    context.output.rows(&history.versions, object, &table, "")?;
-    if history.more {
-        context.output.progress("there are older versions; ask for more with --limit");
-    }
-    Ok(exit::DONE)
 }
 
 async fn txn(context: &Context, args: TxnArgs) -> Done {
