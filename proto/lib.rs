@@ -9,6 +9,7 @@ pub mod backup;
 pub mod claims;
 #[cfg(feature = "files")]
 pub mod frames;
+mod outcomes;
 pub mod problems;
 
 /// Includes a file that `scripts/protobuf` wrote, for the real network or the simulated one.

@@ -839,6 +839,9 @@ pub struct LockRecords {
     /// The same for ZooKeeper's nodes that ended with their sessions, from version 0.6.0 on.
     #[prost(message, optional, boxed, tag = "7")]
     pub nodes: ::core::option::Option<::prost::alloc::boxed::Box<LockRecords>>,
+    /// The member may lack holds with an outcome that ended before this time.
+    #[prost(uint64, tag = "8")]
+    pub outcomes_since_wall_ms: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

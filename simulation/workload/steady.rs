@@ -93,7 +93,7 @@ async fn locker(mut worker: Worker, caller: GrpcCaller) {
         let renewal = caller.ask(v1::SessionRenewRequest { session_ids: vec![session_id], request: 0 });
         try_once(recorder.clone(), ("a renewal", server), renewal).await;
         let closing = worker.begin(Action::CloseSession { session: session_id });
-        let close = || caller.ask(v1::SessionCloseRequest { session_id });
+        let close = || caller.ask(v1::SessionCloseRequest { session_id, outcome: None });
         match try_once(recorder.clone(), ("a session's close", server), close()).await {
             Some(_) => closing.end(Ended::Ok(Answer::Done)),
             // The other callers must not wait for the session's end.

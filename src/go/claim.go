@@ -183,7 +183,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		select {
 		case answer <- via.invoke(detached, pb.Session_Open_FullMethodName, request, &reply):
 		case <-ctx.Done():
-			client.closeSession(id, 0, "") // The first close may have overtaken this request.
+			client.closeSession(id, 0, "", nil) // The first close may have overtaken this request.
 		}
 	})
 	err := errRouteEnded
@@ -193,7 +193,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		time.AfterFunc(lingering, cancel)
 	}
 	if err != nil {
-		c.withdrawal = client.closeSession(id, 0, "")
+		c.withdrawal = client.closeSession(id, 0, "", nil)
 		return err
 	}
 	if reply.Claim == nil {

@@ -115,6 +115,8 @@ func (r *onceRun) takeTurn(ctx context.Context, lock *Lock, job func(context.Con
 		return err
 	}
 	r.hasBegun = true
+	// However the job ends, it has failed unless its success is recorded.
+	lock.claim.session.setOutcome(false)
 	if err := job(ctx, lock); err != nil {
 		return err
 	}
@@ -198,7 +200,9 @@ func (r *onceRun) finish(caller context.Context, lock *Lock) error {
 	r.mayBeDone = true
 	var err error
 	r.isDone, err = r.write(ctx, lock, "done")
+	lock.claim.session.setOutcome(r.isDone)
 	if err != nil && ctx.Err() != nil {
+		lock.claim.session.outcome.Store(nil)
 		return fmt.Errorf("%w: the job of %q has succeeded, but may run again: %w", ErrUnknownOutcome, lock.Name(), err)
 	}
 	if err == nil && !r.isDone {

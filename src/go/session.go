@@ -38,6 +38,8 @@ type session struct {
 	end    context.CancelCauseFunc
 	// The token of the lock that the session holds, or 0.
 	token atomic.Uint64
+	// How the job under that lock has ended, for the lock's history. It is nil without a job.
+	outcome atomic.Pointer[pb.JobOutcome]
 
 	mu       sync.Mutex
 	deadline time.Time
@@ -194,7 +196,11 @@ func (s *session) close() <-chan closing { return s.closeAfter(s.check()) }
 // closeAfter closes the session of a hold that has ended for this reason.
 func (s *session) closeAfter(reason error) <-chan closing {
 	s.leave()
-	return s.client.closeSession(s.id, s.ttl, gaveUp(reason))
+	return s.client.closeSession(s.id, s.ttl, gaveUp(reason), s.outcome.Load())
+}
+
+func (s *session) setOutcome(succeeded bool) {
+	s.outcome.Store(&pb.JobOutcome{Outcome: &pb.JobOutcome_Succeeded{Succeeded: succeeded}})
 }
 
 // gaveUp names a loss that only the holder knows of, for the lock's history. Otherwise it is "".
@@ -220,8 +226,9 @@ type closing struct {
 
 // closeSession closes a session in the background, through any outage. If the login is stale, it
 // reports that, and tries again with each new token while the session may last.
-func (c *Client) closeSession(id uint64, ttl time.Duration, cause string) <-chan closing {
+func (c *Client) closeSession(id uint64, ttl time.Duration, cause string, outcome *pb.JobOutcome) <-chan closing {
 	result := make(chan closing, 1)
+	request := &pb.SessionCloseRequest{SessionId: id, Outcome: outcome}
 	c.closes.Go(func() {
 		var reply pb.SessionCloseResponse
 		var attempts int
@@ -230,7 +237,7 @@ func (c *Client) closeSession(id uint64, ttl time.Duration, cause string) <-chan
 			if cause != "" {
 				ctx = metadata.AppendToOutgoingContext(ctx, "ringfence-gave-up", cause)
 			}
-			return via.invoke(ctx, pb.Session_Close_FullMethodName, &pb.SessionCloseRequest{SessionId: id}, &reply)
+			return via.invoke(ctx, pb.Session_Close_FullMethodName, request, &reply)
 		}
 		used, _ := c.token.read(time.Second)
 		err := c.retryBriefly(c.running, attempt)

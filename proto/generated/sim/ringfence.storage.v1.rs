@@ -307,6 +307,8 @@ pub struct Request {
     pub write_id: ::core::option::Option<WriteId>,
     #[prost(message, optional, tag = "22")]
     pub writer: ::core::option::Option<Writer>,
+    #[prost(message, optional, tag = "23")]
+    pub outcome: ::core::option::Option<JobOutcome>,
     #[prost(
         oneof = "request::Command",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20"
@@ -365,6 +367,23 @@ pub struct Caller {
     /// Level 6.
     #[prost(bool, tag = "3")]
     pub is_machine: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobOutcome {
+    #[prost(oneof = "job_outcome::Outcome", tags = "1, 2, 3")]
+    pub outcome: ::core::option::Option<job_outcome::Outcome>,
+}
+/// Nested message and enum types in `JobOutcome`.
+pub mod job_outcome {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(bool, tag = "1")]
+        Succeeded(bool),
+        #[prost(uint32, tag = "2")]
+        ExitCode(u32),
+        #[prost(uint32, tag = "3")]
+        Signal(u32),
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Writer {

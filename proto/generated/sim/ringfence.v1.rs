@@ -122,6 +122,28 @@ pub struct Claim {
     #[prost(uint64, tag = "13")]
     pub mod_revision: u64,
 }
+/// How the work under a lock ended. A holder may send it with its release or its session's close,
+/// for the lock's history. The cluster ignores it below feature level 6.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobOutcome {
+    #[prost(oneof = "job_outcome::Outcome", tags = "1, 2, 3")]
+    pub outcome: ::core::option::Option<job_outcome::Outcome>,
+}
+/// Nested message and enum types in `JobOutcome`.
+pub mod job_outcome {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        /// For work that has no exit code.
+        #[prost(bool, tag = "1")]
+        Succeeded(bool),
+        /// Only 0 counts as a success.
+        #[prost(uint32, tag = "2")]
+        ExitCode(u32),
+        /// The number of the signal that ended the command.
+        #[prost(uint32, tag = "3")]
+        Signal(u32),
+    }
+}
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1371,6 +1393,12 @@ pub struct LockHistoryRequest {
     /// The last hold of the previous page.
     #[prost(message, optional, tag = "5")]
     pub before: ::core::option::Option<RecordedHold>,
+    /// Selects all names that begin with `name`.
+    #[prost(bool, tag = "6")]
+    pub prefix: bool,
+    /// Lists only the holds whose work failed, and those that `lost` lists.
+    #[prost(bool, tag = "7")]
+    pub failed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LockHistoryResponse {
@@ -1402,6 +1430,10 @@ pub struct LockHistoryResponse {
     /// The member couldn't reach a leader, so the newest holds may be missing.
     #[prost(bool, tag = "10")]
     pub stale: bool,
+    /// The holds with an outcome are complete from this time on, except in `gaps`. Before it, those of
+    /// the busiest jobs may be missing. 0 below feature level 6, which records none.
+    #[prost(uint64, tag = "11")]
+    pub outcomes_since_wall_ms: u64,
 }
 /// One claim's time as an owner, or the life of an ephemeral node that ends with its ZooKeeper
 /// session. A node has its key as `name`, its czxid as `token`, and no `claimed_wall_ms`.
@@ -1452,6 +1484,9 @@ pub struct RecordedHold {
     pub holder: ::prost::alloc::string::String,
     #[prost(string, tag = "17")]
     pub explanation: ::prost::alloc::string::String,
+    /// How the work ended, if the holder said so.
+    #[prost(message, optional, tag = "18")]
+    pub outcome: ::core::option::Option<JobOutcome>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LockKeysRequest {
@@ -4416,6 +4451,9 @@ pub struct LockReleaseRequest {
     pub token: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub suffix: ::prost::bytes::Bytes,
+    /// Optional.
+    #[prost(message, optional, tag = "5")]
+    pub outcome: ::core::option::Option<JobOutcome>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LockReleaseResponse {
@@ -5333,6 +5371,9 @@ pub struct SessionRenewal {
 pub struct SessionCloseRequest {
     #[prost(uint64, tag = "1")]
     pub session_id: u64,
+    /// Optional. It applies to each lock that the session holds.
+    #[prost(message, optional, tag = "2")]
+    pub outcome: ::core::option::Option<JobOutcome>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionCloseResponse {

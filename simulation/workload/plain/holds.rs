@@ -57,7 +57,12 @@ pub(in crate::workload) async fn holder(mut worker: Worker) {
         let stop = worker.stop();
         stop.or(select(Box::pin(hold(&mut worker, request.clone(), &lease)), Box::pin(believe))).await;
         let open = recorder.call(me, Action::CloseSession { session: request.holder_id });
-        if worker.new_grpc_caller().ask(SessionCloseRequest { session_id: request.holder_id }).await.is_ok() {
+        if worker
+            .new_grpc_caller()
+            .ask(SessionCloseRequest { session_id: request.holder_id, outcome: None })
+            .await
+            .is_ok()
+        {
             open.end(Ended::Ok(Answer::Done));
         }
         worker.rest(200.0, 2_000.0).await;

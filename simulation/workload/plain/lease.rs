@@ -93,7 +93,7 @@ impl Lease {
     pub(super) async fn revoke(self, api: Api, caller: GrpcCaller) -> Result<(), Status> {
         match api {
             Api::Etcd => caller.ask(LeaseRevokeRequest { id: self.id.cast_signed() }).await.map(drop),
-            Api::Own => caller.ask(SessionCloseRequest { session_id: self.id }).await.map(drop),
+            Api::Own => caller.ask(SessionCloseRequest { session_id: self.id, outcome: None }).await.map(drop),
         }
     }
 }

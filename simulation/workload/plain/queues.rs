@@ -299,7 +299,9 @@ async fn give_back(worker: &mut Worker, caller: GrpcCaller, way: Way, place: &Pl
         Way::Campaign => by_own_api(caller.ask(v1::ElectionResignRequest { name, session_id, token }).await.map(drop)),
         Way::Acquire | Way::TryAcquire => {
             let (token, suffix) = if by_service { (token, Bytes::new()) } else { (0, SUFFIX) };
-            by_own_api(caller.ask(v1::LockReleaseRequest { name, session_id, token, suffix }).await.map(drop))
+            by_own_api(
+                caller.ask(v1::LockReleaseRequest { name, session_id, token, suffix, outcome: None }).await.map(drop),
+            )
         }
         // These calls don't report whether the claim existed.
         Way::LockService if by_service => return caller.ask(UnlockRequest { key }).await.is_ok(),

@@ -102,7 +102,7 @@ async fn try_acquire(worker: &mut Worker, session: u64) -> Option<Claim> {
 
 async fn close(worker: &mut Worker, session: u64) {
     let call = worker.begin(Action::ForceClose { session });
-    if worker.new_grpc_caller().ask(SessionCloseRequest { session_id: session }).await.is_ok() {
+    if worker.new_grpc_caller().ask(SessionCloseRequest { session_id: session, outcome: None }).await.is_ok() {
         call.end(Ended::Ok(Answer::Done));
     }
 }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request, RequestId,
-    Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which, WriteId,
+    Claim, Command, Compare, Delete, JobOutcome, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
+    RequestId, Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which, WriteId,
     levels::LEVEL_INSTANCE,
     query::{Filter, Range, Select, Sort},
 };
@@ -22,6 +22,7 @@ pub fn request_to(request: &Request) -> pb::Request {
         write_id: request.write_id.map(write_id_to),
         by: request.by.as_ref().map(access::caller_to),
         writer: request.writer.as_ref().map(author::writer_to),
+        outcome: request.outcome.map(outcome_to),
         connection: request.connection,
         command: Some(command_to(&request.command)),
     }
@@ -38,7 +39,27 @@ pub fn request_from(message: pb::Request) -> Result<Request, DecodeError> {
         connection: message.connection,
         by: message.by.map(access::caller_from),
         writer: message.writer.map(author::writer_from).transpose()?,
+        outcome: message.outcome.map(outcome_from).transpose()?,
         command: command_from(message.command.ok_or(DecodeError::Missing("command"))?)?,
+    })
+}
+
+fn outcome_to(outcome: JobOutcome) -> pb::JobOutcome {
+    use pb::job_outcome::Outcome as Message;
+    let outcome = match outcome {
+        JobOutcome::Succeeded(succeeded) => Message::Succeeded(succeeded),
+        JobOutcome::ExitCode(code) => Message::ExitCode(code),
+        JobOutcome::Signal(signal) => Message::Signal(signal),
+    };
+    pb::JobOutcome { outcome: Some(outcome) }
+}
+
+fn outcome_from(message: pb::JobOutcome) -> Result<JobOutcome, DecodeError> {
+    use pb::job_outcome::Outcome as Message;
+    Ok(match message.outcome.ok_or(DecodeError::Missing("a job's outcome"))? {
+        Message::Succeeded(succeeded) => JobOutcome::Succeeded(succeeded),
+        Message::ExitCode(code) => JobOutcome::ExitCode(code),
+        Message::Signal(signal) => JobOutcome::Signal(signal),
     })
 }
 

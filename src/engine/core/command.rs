@@ -43,14 +43,28 @@ pub struct Request {
     pub by: Option<Caller>,
     /// The author of the versions that the request writes. From level 6 on.
     pub writer: Option<Writer>,
+    /// How the work ended under the claims that the request ends. From level 6 on. It changes no
+    /// state: the members read it for their lock history.
+    pub outcome: Option<JobOutcome>,
     /// The command to run.
     pub command: Command,
 }
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { id: None, write_id: None, connection: 0, by: None, writer: None, command }
+        Self { id: None, write_id: None, connection: 0, by: None, writer: None, outcome: None, command }
     }
+}
+
+/// How the work under a lock ended, as its holder reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobOutcome {
+    /// Whether work without an exit code succeeded.
+    Succeeded(bool),
+    /// A command exited with this code.
+    ExitCode(u32),
+    /// This signal ended a command.
+    Signal(u32),
 }
 
 /// Identifies a write by its session and sequence number, so that retries can be recognised.

@@ -11,7 +11,7 @@
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
 //! - Level 5 adds the calls of a claim, and wide transactions.
 //! - Level 6 lets users and roles change without harm to others, bounds the kept replies,
-//!   recognises the retries of writes without a session, and records authors.
+//!   recognises the retries of writes without a session, and records authors and jobs' outcomes.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -66,6 +66,9 @@ pub const LEVEL_WHOLE_REPLIES: u32 = 6;
 /// The level at which each version has an [author](crate::Author).
 pub const LEVEL_AUTHORS: u32 = 6;
 
+/// The level at which a release or a close may carry a [job's outcome](crate::JobOutcome).
+pub const LEVEL_OUTCOMES: u32 = 6;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -85,6 +88,9 @@ impl Request {
     pub fn level(&self) -> u32 {
         if self.write_id.is_some() {
             return LEVEL_SINGLE_WRITES;
+        }
+        if self.outcome.is_some() {
+            return LEVEL_OUTCOMES;
         }
         if self.writer.is_some() {
             return LEVEL_AUTHORS;

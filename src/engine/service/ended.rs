@@ -1,7 +1,9 @@
 //! The one record of each claim that has ended, and of each node that has ended with its ZooKeeper
 //! session. The audit trail, the lock history, the page, the log and the metrics all read it.
 
-use ringfence_core::{Command, EndedBy, Entry, Grant, Outcome, Revision, SessionId, Tenure, Token};
+use ringfence_core::{Command, EndedBy, Entry, Grant, JobOutcome, Outcome, Revision, SessionId, Tenure, Token};
+
+use ringfence_proto::v1::{self, job_outcome};
 
 use crate::remark::{self, Remark};
 
@@ -50,6 +52,8 @@ pub struct Hold<T> {
     /// The newest revision after the entry that ended the claim.
     pub revision: Revision,
     pub ending: Ending,
+    /// How the work ended, if the holder said so as it let the lock go.
+    pub outcome: Option<v1::JobOutcome>,
 }
 
 /// Describes the claims that an entry ended, in the order of `outcome.ended`.
@@ -66,7 +70,7 @@ pub(crate) fn nodes<'a>(entry: &'a Entry, outcome: &'a Outcome) -> impl Iterator
 
 fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a Tenure) -> Hold<&'a [u8]> {
     let (ending, by, reason) = cause(entry, tenure);
-    Hold {
+    let hold = Hold {
         name: &claim.name[..],
         owner: tenure.session_owner.as_bytes(),
         user: tenure.session_user.as_bytes(),
@@ -81,7 +85,20 @@ fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a T
         ended_wall_ms: entry.wall_ms,
         revision: outcome.revision,
         ending,
-    }
+        outcome: None,
+    };
+    let EndedBy::Request(position) = tenure.ended_by else { return hold };
+    // Another user can't speak for the holder, and a waiter has done no work.
+    let is_holders_word = hold.granted_wall_ms.is_some() && !hold.is_lost();
+    Hold { outcome: entry.requests[position].outcome.filter(|_| is_holders_word).map(message), ..hold }
+}
+
+fn message(outcome: JobOutcome) -> v1::JobOutcome {
+    v1::JobOutcome::from(match outcome {
+        JobOutcome::Succeeded(succeeded) => job_outcome::Outcome::Succeeded(succeeded),
+        JobOutcome::ExitCode(code) => job_outcome::Outcome::ExitCode(code),
+        JobOutcome::Signal(signal) => job_outcome::Outcome::Signal(signal),
+    })
 }
 
 /// Returns how a claim ended, which user ended it, and the reason that the user gave.
@@ -123,6 +140,7 @@ impl<T> Hold<T> {
             ended_wall_ms: self.ended_wall_ms,
             revision: self.revision,
             ending: self.ending,
+            outcome: self.outcome,
         }
     }
 }
@@ -132,6 +150,11 @@ impl Hold<&[u8]> {
     /// delete keys too, so only the user tells them from a loss.
     pub fn was_ended_by_another(&self) -> bool {
         !self.by.is_empty() && self.by != self.user
+    }
+
+    /// Whether the work under the hold succeeded. `None` if its holder didn't say.
+    pub fn is_success(&self) -> Option<bool> {
+        self.outcome?.is_success()
     }
 
     /// Whether the claim owned its lock, and its holder didn't release it of its own accord.

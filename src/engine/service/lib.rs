@@ -56,6 +56,7 @@ pub mod watch;
 
 pub use access::audit::AuditLog;
 pub use access::issuer::JwtSettings;
+pub use calls::closing::Statement;
 pub use calls::fresh_clock::FreshClock;
 pub use calls::reply_room::ReplyRoom;
 pub use calls::service::{Callers, Freshness, Service};

@@ -639,6 +639,109 @@ func (x *Claim) GetModRevision() uint64 {
 	return 0
 }
 
+// How the work under a lock ended. A holder may send it with its release or its session's close,
+// for the lock's history. The cluster ignores it below feature level 6.
+type JobOutcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*JobOutcome_Succeeded
+	//	*JobOutcome_ExitCode
+	//	*JobOutcome_Signal
+	Outcome       isJobOutcome_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobOutcome) Reset() {
+	*x = JobOutcome{}
+	mi := &file_ringfence_v1_common_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobOutcome) ProtoMessage() {}
+
+func (x *JobOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_common_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobOutcome.ProtoReflect.Descriptor instead.
+func (*JobOutcome) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_common_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *JobOutcome) GetOutcome() isJobOutcome_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *JobOutcome) GetSucceeded() bool {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobOutcome_Succeeded); ok {
+			return x.Succeeded
+		}
+	}
+	return false
+}
+
+func (x *JobOutcome) GetExitCode() uint32 {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobOutcome_ExitCode); ok {
+			return x.ExitCode
+		}
+	}
+	return 0
+}
+
+func (x *JobOutcome) GetSignal() uint32 {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobOutcome_Signal); ok {
+			return x.Signal
+		}
+	}
+	return 0
+}
+
+type isJobOutcome_Outcome interface {
+	isJobOutcome_Outcome()
+}
+
+type JobOutcome_Succeeded struct {
+	// For work that has no exit code.
+	Succeeded bool `protobuf:"varint,1,opt,name=succeeded,proto3,oneof"`
+}
+
+type JobOutcome_ExitCode struct {
+	// Only 0 counts as a success.
+	ExitCode uint32 `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3,oneof"`
+}
+
+type JobOutcome_Signal struct {
+	// The number of the signal that ended the command.
+	Signal uint32 `protobuf:"varint,3,opt,name=signal,proto3,oneof"`
+}
+
+func (*JobOutcome_Succeeded) isJobOutcome_Outcome() {}
+
+func (*JobOutcome_ExitCode) isJobOutcome_Outcome() {}
+
+func (*JobOutcome_Signal) isJobOutcome_Outcome() {}
+
 var File_ringfence_v1_common_proto protoreflect.FileDescriptor
 
 const file_ringfence_v1_common_proto_rawDesc = "" +
@@ -682,7 +785,13 @@ const file_ringfence_v1_common_proto_rawDesc = "" +
 	" \x01(\tR\fsessionOwner\x12&\n" +
 	"\x0fclaimed_wall_ms\x18\v \x01(\x04R\rclaimedWallMs\x12&\n" +
 	"\x0fgranted_wall_ms\x18\f \x01(\x04R\rgrantedWallMs\x12!\n" +
-	"\fmod_revision\x18\r \x01(\x04R\vmodRevision*B\n" +
+	"\fmod_revision\x18\r \x01(\x04R\vmodRevision\"p\n" +
+	"\n" +
+	"JobOutcome\x12\x1e\n" +
+	"\tsucceeded\x18\x01 \x01(\bH\x00R\tsucceeded\x12\x1d\n" +
+	"\texit_code\x18\x02 \x01(\rH\x00R\bexitCode\x12\x18\n" +
+	"\x06signal\x18\x03 \x01(\rH\x00R\x06signalB\t\n" +
+	"\aoutcome*B\n" +
 	"\vConsistency\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x00\x12\x15\n" +
 	"\x11CONSISTENCY_STALE\x10\x01*R\n" +
@@ -704,7 +813,7 @@ func file_ringfence_v1_common_proto_rawDescGZIP() []byte {
 }
 
 var file_ringfence_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_ringfence_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_ringfence_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_ringfence_v1_common_proto_goTypes = []any{
 	(Consistency)(0),       // 0: ringfence.v1.Consistency
 	(LockMode)(0),          // 1: ringfence.v1.LockMode
@@ -712,6 +821,7 @@ var file_ringfence_v1_common_proto_goTypes = []any{
 	(*RequestId)(nil),      // 3: ringfence.v1.RequestId
 	(*KeyValue)(nil),       // 4: ringfence.v1.KeyValue
 	(*Claim)(nil),          // 5: ringfence.v1.Claim
+	(*JobOutcome)(nil),     // 6: ringfence.v1.JobOutcome
 }
 var file_ringfence_v1_common_proto_depIdxs = []int32{
 	1, // 0: ringfence.v1.Claim.mode:type_name -> ringfence.v1.LockMode
@@ -727,13 +837,18 @@ func file_ringfence_v1_common_proto_init() {
 	if File_ringfence_v1_common_proto != nil {
 		return
 	}
+	file_ringfence_v1_common_proto_msgTypes[4].OneofWrappers = []any{
+		(*JobOutcome_Succeeded)(nil),
+		(*JobOutcome_ExitCode)(nil),
+		(*JobOutcome_Signal)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_common_proto_rawDesc), len(file_ringfence_v1_common_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -899,8 +899,10 @@ type LockReleaseRequest struct {
 	SessionId uint64 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The claim's token. If it is 0, `suffix` identifies the claim. A late copy of such a request
 	// releases a later claim with that suffix too, so don't reuse the suffix if no answer arrives.
-	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	Suffix        []byte `protobuf:"bytes,4,opt,name=suffix,proto3" json:"suffix,omitempty"`
+	Token  uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	Suffix []byte `protobuf:"bytes,4,opt,name=suffix,proto3" json:"suffix,omitempty"`
+	// Optional.
+	Outcome       *JobOutcome `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -959,6 +961,13 @@ func (x *LockReleaseRequest) GetToken() uint64 {
 func (x *LockReleaseRequest) GetSuffix() []byte {
 	if x != nil {
 		return x.Suffix
+	}
+	return nil
+}
+
+func (x *LockReleaseRequest) GetOutcome() *JobOutcome {
+	if x != nil {
+		return x.Outcome
 	}
 	return nil
 }
@@ -1747,13 +1756,14 @@ const file_ringfence_v1_lock_proto_rawDesc = "" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\"{\n" +
 	"\x16LockAcquireAllResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12+\n" +
-	"\x06claims\x18\x02 \x03(\v2\x13.ringfence.v1.ClaimR\x06claims\"u\n" +
+	"\x06claims\x18\x02 \x03(\v2\x13.ringfence.v1.ClaimR\x06claims\"\xa9\x01\n" +
 	"\x12LockReleaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x02 \x01(\x04R\tsessionId\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x16\n" +
-	"\x06suffix\x18\x04 \x01(\fR\x06suffix\"v\n" +
+	"\x06suffix\x18\x04 \x01(\fR\x06suffix\x122\n" +
+	"\aoutcome\x18\x05 \x01(\v2\x18.ringfence.v1.JobOutcomeR\aoutcome\"v\n" +
 	"\x13LockReleaseResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x05claim\x18\x02 \x01(\v2\x13.ringfence.v1.ClaimR\x05claim\"\x9f\x01\n" +
@@ -1868,7 +1878,8 @@ var file_ringfence_v1_lock_proto_goTypes = []any{
 	(LockMode)(0),                   // 23: ringfence.v1.LockMode
 	(*ResponseHeader)(nil),          // 24: ringfence.v1.ResponseHeader
 	(*Claim)(nil),                   // 25: ringfence.v1.Claim
-	(Consistency)(0),                // 26: ringfence.v1.Consistency
+	(*JobOutcome)(nil),              // 26: ringfence.v1.JobOutcome
+	(Consistency)(0),                // 27: ringfence.v1.Consistency
 }
 var file_ringfence_v1_lock_proto_depIdxs = []int32{
 	23, // 0: ringfence.v1.LockHoldRequest.mode:type_name -> ringfence.v1.LockMode
@@ -1885,44 +1896,45 @@ var file_ringfence_v1_lock_proto_depIdxs = []int32{
 	23, // 11: ringfence.v1.LockSetMember.mode:type_name -> ringfence.v1.LockMode
 	24, // 12: ringfence.v1.LockAcquireAllResponse.header:type_name -> ringfence.v1.ResponseHeader
 	25, // 13: ringfence.v1.LockAcquireAllResponse.claims:type_name -> ringfence.v1.Claim
-	24, // 14: ringfence.v1.LockReleaseResponse.header:type_name -> ringfence.v1.ResponseHeader
-	25, // 15: ringfence.v1.LockReleaseResponse.claim:type_name -> ringfence.v1.Claim
-	26, // 16: ringfence.v1.LockValidateRequest.consistency:type_name -> ringfence.v1.Consistency
-	24, // 17: ringfence.v1.LockValidateResponse.header:type_name -> ringfence.v1.ResponseHeader
-	26, // 18: ringfence.v1.LockDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
-	24, // 19: ringfence.v1.LockDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	25, // 20: ringfence.v1.LockDescribeResponse.owners:type_name -> ringfence.v1.Claim
-	25, // 21: ringfence.v1.LockDescribeResponse.waiters:type_name -> ringfence.v1.Claim
-	26, // 22: ringfence.v1.LockListRequest.consistency:type_name -> ringfence.v1.Consistency
-	24, // 23: ringfence.v1.LockListResponse.header:type_name -> ringfence.v1.ResponseHeader
-	19, // 24: ringfence.v1.LockListResponse.locks:type_name -> ringfence.v1.LockSummary
-	25, // 25: ringfence.v1.LockSummary.owner:type_name -> ringfence.v1.Claim
-	24, // 26: ringfence.v1.LockSetPermitsResponse.header:type_name -> ringfence.v1.ResponseHeader
-	2,  // 27: ringfence.v1.Lock.Hold:input_type -> ringfence.v1.LockHoldRequest
-	4,  // 28: ringfence.v1.Lock.Acquire:input_type -> ringfence.v1.LockAcquireRequest
-	6,  // 29: ringfence.v1.Lock.TryAcquire:input_type -> ringfence.v1.LockTryAcquireRequest
-	7,  // 30: ringfence.v1.Lock.AcquireAll:input_type -> ringfence.v1.LockAcquireAllRequest
-	11, // 31: ringfence.v1.Lock.Release:input_type -> ringfence.v1.LockReleaseRequest
-	13, // 32: ringfence.v1.Lock.Validate:input_type -> ringfence.v1.LockValidateRequest
-	15, // 33: ringfence.v1.Lock.Describe:input_type -> ringfence.v1.LockDescribeRequest
-	17, // 34: ringfence.v1.Lock.List:input_type -> ringfence.v1.LockListRequest
-	20, // 35: ringfence.v1.Lock.ForceRelease:input_type -> ringfence.v1.LockForceReleaseRequest
-	21, // 36: ringfence.v1.Lock.SetPermits:input_type -> ringfence.v1.LockSetPermitsRequest
-	3,  // 37: ringfence.v1.Lock.Hold:output_type -> ringfence.v1.LockHoldResponse
-	5,  // 38: ringfence.v1.Lock.Acquire:output_type -> ringfence.v1.LockAcquireResponse
-	5,  // 39: ringfence.v1.Lock.TryAcquire:output_type -> ringfence.v1.LockAcquireResponse
-	10, // 40: ringfence.v1.Lock.AcquireAll:output_type -> ringfence.v1.LockAcquireAllResponse
-	12, // 41: ringfence.v1.Lock.Release:output_type -> ringfence.v1.LockReleaseResponse
-	14, // 42: ringfence.v1.Lock.Validate:output_type -> ringfence.v1.LockValidateResponse
-	16, // 43: ringfence.v1.Lock.Describe:output_type -> ringfence.v1.LockDescribeResponse
-	18, // 44: ringfence.v1.Lock.List:output_type -> ringfence.v1.LockListResponse
-	12, // 45: ringfence.v1.Lock.ForceRelease:output_type -> ringfence.v1.LockReleaseResponse
-	22, // 46: ringfence.v1.Lock.SetPermits:output_type -> ringfence.v1.LockSetPermitsResponse
-	37, // [37:47] is the sub-list for method output_type
-	27, // [27:37] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	26, // 14: ringfence.v1.LockReleaseRequest.outcome:type_name -> ringfence.v1.JobOutcome
+	24, // 15: ringfence.v1.LockReleaseResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 16: ringfence.v1.LockReleaseResponse.claim:type_name -> ringfence.v1.Claim
+	27, // 17: ringfence.v1.LockValidateRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 18: ringfence.v1.LockValidateResponse.header:type_name -> ringfence.v1.ResponseHeader
+	27, // 19: ringfence.v1.LockDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 20: ringfence.v1.LockDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 21: ringfence.v1.LockDescribeResponse.owners:type_name -> ringfence.v1.Claim
+	25, // 22: ringfence.v1.LockDescribeResponse.waiters:type_name -> ringfence.v1.Claim
+	27, // 23: ringfence.v1.LockListRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 24: ringfence.v1.LockListResponse.header:type_name -> ringfence.v1.ResponseHeader
+	19, // 25: ringfence.v1.LockListResponse.locks:type_name -> ringfence.v1.LockSummary
+	25, // 26: ringfence.v1.LockSummary.owner:type_name -> ringfence.v1.Claim
+	24, // 27: ringfence.v1.LockSetPermitsResponse.header:type_name -> ringfence.v1.ResponseHeader
+	2,  // 28: ringfence.v1.Lock.Hold:input_type -> ringfence.v1.LockHoldRequest
+	4,  // 29: ringfence.v1.Lock.Acquire:input_type -> ringfence.v1.LockAcquireRequest
+	6,  // 30: ringfence.v1.Lock.TryAcquire:input_type -> ringfence.v1.LockTryAcquireRequest
+	7,  // 31: ringfence.v1.Lock.AcquireAll:input_type -> ringfence.v1.LockAcquireAllRequest
+	11, // 32: ringfence.v1.Lock.Release:input_type -> ringfence.v1.LockReleaseRequest
+	13, // 33: ringfence.v1.Lock.Validate:input_type -> ringfence.v1.LockValidateRequest
+	15, // 34: ringfence.v1.Lock.Describe:input_type -> ringfence.v1.LockDescribeRequest
+	17, // 35: ringfence.v1.Lock.List:input_type -> ringfence.v1.LockListRequest
+	20, // 36: ringfence.v1.Lock.ForceRelease:input_type -> ringfence.v1.LockForceReleaseRequest
+	21, // 37: ringfence.v1.Lock.SetPermits:input_type -> ringfence.v1.LockSetPermitsRequest
+	3,  // 38: ringfence.v1.Lock.Hold:output_type -> ringfence.v1.LockHoldResponse
+	5,  // 39: ringfence.v1.Lock.Acquire:output_type -> ringfence.v1.LockAcquireResponse
+	5,  // 40: ringfence.v1.Lock.TryAcquire:output_type -> ringfence.v1.LockAcquireResponse
+	10, // 41: ringfence.v1.Lock.AcquireAll:output_type -> ringfence.v1.LockAcquireAllResponse
+	12, // 42: ringfence.v1.Lock.Release:output_type -> ringfence.v1.LockReleaseResponse
+	14, // 43: ringfence.v1.Lock.Validate:output_type -> ringfence.v1.LockValidateResponse
+	16, // 44: ringfence.v1.Lock.Describe:output_type -> ringfence.v1.LockDescribeResponse
+	18, // 45: ringfence.v1.Lock.List:output_type -> ringfence.v1.LockListResponse
+	12, // 46: ringfence.v1.Lock.ForceRelease:output_type -> ringfence.v1.LockReleaseResponse
+	22, // 47: ringfence.v1.Lock.SetPermits:output_type -> ringfence.v1.LockSetPermitsResponse
+	38, // [38:48] is the sub-list for method output_type
+	28, // [28:38] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_lock_proto_init() }

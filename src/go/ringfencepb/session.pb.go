@@ -509,8 +509,10 @@ func (x *SessionRenewal) GetWaitingTokens() []uint64 {
 }
 
 type SessionCloseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Optional. It applies to each lock that the session holds.
+	Outcome       *JobOutcome `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,6 +552,13 @@ func (x *SessionCloseRequest) GetSessionId() uint64 {
 		return x.SessionId
 	}
 	return 0
+}
+
+func (x *SessionCloseRequest) GetOutcome() *JobOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
 }
 
 type SessionCloseResponse struct {
@@ -989,10 +998,11 @@ const file_ringfence_v1_session_proto_rawDesc = "" +
 	"\x06claims\x18\x04 \x01(\x0e2\x1a.ringfence.v1.ClaimsReportR\x06claims\x12\x1f\n" +
 	"\vheld_tokens\x18\x05 \x03(\x04R\n" +
 	"heldTokens\x12%\n" +
-	"\x0ewaiting_tokens\x18\x06 \x03(\x04R\rwaitingTokens\"4\n" +
+	"\x0ewaiting_tokens\x18\x06 \x03(\x04R\rwaitingTokens\"h\n" +
 	"\x13SessionCloseRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\x04R\tsessionId\"f\n" +
+	"session_id\x18\x01 \x01(\x04R\tsessionId\x122\n" +
+	"\aoutcome\x18\x02 \x01(\v2\x18.ringfence.v1.JobOutcomeR\aoutcome\"f\n" +
 	"\x14SessionCloseResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\x04R\adeleted\"\x97\x01\n" +
@@ -1066,7 +1076,8 @@ var file_ringfence_v1_session_proto_goTypes = []any{
 	(LockMode)(0),                   // 14: ringfence.v1.LockMode
 	(*ResponseHeader)(nil),          // 15: ringfence.v1.ResponseHeader
 	(*Claim)(nil),                   // 16: ringfence.v1.Claim
-	(Consistency)(0),                // 17: ringfence.v1.Consistency
+	(*JobOutcome)(nil),              // 17: ringfence.v1.JobOutcome
+	(Consistency)(0),                // 18: ringfence.v1.Consistency
 }
 var file_ringfence_v1_session_proto_depIdxs = []int32{
 	2,  // 0: ringfence.v1.SessionOpenRequest.claim:type_name -> ringfence.v1.SessionClaim
@@ -1076,30 +1087,31 @@ var file_ringfence_v1_session_proto_depIdxs = []int32{
 	15, // 4: ringfence.v1.SessionRenewResponse.header:type_name -> ringfence.v1.ResponseHeader
 	6,  // 5: ringfence.v1.SessionRenewResponse.renewals:type_name -> ringfence.v1.SessionRenewal
 	0,  // 6: ringfence.v1.SessionRenewal.claims:type_name -> ringfence.v1.ClaimsReport
-	15, // 7: ringfence.v1.SessionCloseResponse.header:type_name -> ringfence.v1.ResponseHeader
-	17, // 8: ringfence.v1.SessionDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
-	15, // 9: ringfence.v1.SessionDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	13, // 10: ringfence.v1.SessionDescribeResponse.session:type_name -> ringfence.v1.SessionInfo
-	17, // 11: ringfence.v1.SessionListRequest.consistency:type_name -> ringfence.v1.Consistency
-	15, // 12: ringfence.v1.SessionListResponse.header:type_name -> ringfence.v1.ResponseHeader
-	13, // 13: ringfence.v1.SessionListResponse.sessions:type_name -> ringfence.v1.SessionInfo
-	1,  // 14: ringfence.v1.Session.Open:input_type -> ringfence.v1.SessionOpenRequest
-	4,  // 15: ringfence.v1.Session.Renew:input_type -> ringfence.v1.SessionRenewRequest
-	4,  // 16: ringfence.v1.Session.RenewOnce:input_type -> ringfence.v1.SessionRenewRequest
-	7,  // 17: ringfence.v1.Session.Close:input_type -> ringfence.v1.SessionCloseRequest
-	9,  // 18: ringfence.v1.Session.Describe:input_type -> ringfence.v1.SessionDescribeRequest
-	11, // 19: ringfence.v1.Session.List:input_type -> ringfence.v1.SessionListRequest
-	3,  // 20: ringfence.v1.Session.Open:output_type -> ringfence.v1.SessionOpenResponse
-	5,  // 21: ringfence.v1.Session.Renew:output_type -> ringfence.v1.SessionRenewResponse
-	5,  // 22: ringfence.v1.Session.RenewOnce:output_type -> ringfence.v1.SessionRenewResponse
-	8,  // 23: ringfence.v1.Session.Close:output_type -> ringfence.v1.SessionCloseResponse
-	10, // 24: ringfence.v1.Session.Describe:output_type -> ringfence.v1.SessionDescribeResponse
-	12, // 25: ringfence.v1.Session.List:output_type -> ringfence.v1.SessionListResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	17, // 7: ringfence.v1.SessionCloseRequest.outcome:type_name -> ringfence.v1.JobOutcome
+	15, // 8: ringfence.v1.SessionCloseResponse.header:type_name -> ringfence.v1.ResponseHeader
+	18, // 9: ringfence.v1.SessionDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
+	15, // 10: ringfence.v1.SessionDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	13, // 11: ringfence.v1.SessionDescribeResponse.session:type_name -> ringfence.v1.SessionInfo
+	18, // 12: ringfence.v1.SessionListRequest.consistency:type_name -> ringfence.v1.Consistency
+	15, // 13: ringfence.v1.SessionListResponse.header:type_name -> ringfence.v1.ResponseHeader
+	13, // 14: ringfence.v1.SessionListResponse.sessions:type_name -> ringfence.v1.SessionInfo
+	1,  // 15: ringfence.v1.Session.Open:input_type -> ringfence.v1.SessionOpenRequest
+	4,  // 16: ringfence.v1.Session.Renew:input_type -> ringfence.v1.SessionRenewRequest
+	4,  // 17: ringfence.v1.Session.RenewOnce:input_type -> ringfence.v1.SessionRenewRequest
+	7,  // 18: ringfence.v1.Session.Close:input_type -> ringfence.v1.SessionCloseRequest
+	9,  // 19: ringfence.v1.Session.Describe:input_type -> ringfence.v1.SessionDescribeRequest
+	11, // 20: ringfence.v1.Session.List:input_type -> ringfence.v1.SessionListRequest
+	3,  // 21: ringfence.v1.Session.Open:output_type -> ringfence.v1.SessionOpenResponse
+	5,  // 22: ringfence.v1.Session.Renew:output_type -> ringfence.v1.SessionRenewResponse
+	5,  // 23: ringfence.v1.Session.RenewOnce:output_type -> ringfence.v1.SessionRenewResponse
+	8,  // 24: ringfence.v1.Session.Close:output_type -> ringfence.v1.SessionCloseResponse
+	10, // 25: ringfence.v1.Session.Describe:output_type -> ringfence.v1.SessionDescribeResponse
+	12, // 26: ringfence.v1.Session.List:output_type -> ringfence.v1.SessionListResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_session_proto_init() }

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Compare, Delete, Mode, Op, Put, Refusal, Relation, RequestId, Revision, SessionId, Span, Target, Txn,
-    WriteId,
+    Claim, Compare, Delete, JobOutcome, Mode, Op, Put, Refusal, Relation, RequestId, Revision, SessionId, Span, Target,
+    Txn, WriteId,
     command::ATTEMPT_DRAWN,
     limits,
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::v1;
-use ringfence_service::{Freshness, Remark, Underway, writes::Identified};
+use ringfence_service::{Freshness, Remark, Statement, Underway, writes::Identified};
 use tonic::{Request, Status};
 
 use super::errors::{invalid, limit_exceeded, refused};
@@ -46,6 +46,17 @@ pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
 /// Returns the cause for which the caller gave its lock up, if it names one.
 pub(crate) fn gave_up<T>(request: &Request<T>) -> Option<Remark> {
     Remark::gave_up(request.metadata().get(ringfence_proto::GAVE_UP)?.as_encoded_bytes())
+}
+
+/// Reads what a release or a close tells the lock history.
+pub(crate) fn statement<T>(request: &Request<T>, outcome: Option<v1::JobOutcome>) -> Statement {
+    use v1::job_outcome::Outcome as Message;
+    let outcome = outcome.and_then(|message| message.outcome).map(|outcome| match outcome {
+        Message::Succeeded(succeeded) => JobOutcome::Succeeded(succeeded),
+        Message::ExitCode(code) => JobOutcome::ExitCode(code),
+        Message::Signal(signal) => JobOutcome::Signal(signal),
+    });
+    Statement { remark: gave_up(request), outcome }
 }
 
 /// Converts a required session id.

@@ -6,7 +6,7 @@ use ringfence_core::{
 };
 use ringfence_proto::v1::{self, lock_server};
 use ringfence_service::{
-    Freshness, Remark, Service, Until,
+    Freshness, Service, Statement, Until,
     writes::{ForceRelease, Release, Write},
 };
 use tonic::{Request, Response};
@@ -14,7 +14,7 @@ use tonic::{Request, Response};
 use crate::{
     answer_size::{fit_locks, fit_queue},
     convert::{self, header, response_header},
-    convert_request::{claim, claim_set, freshness, gave_up, page, session_id, wait},
+    convert_request::{claim, claim_set, freshness, page, session_id, statement, wait},
     errors::{Reply, status},
     frontend::Frontend,
 };
@@ -33,9 +33,9 @@ impl Frontend {
     async fn released(
         &self,
         release: impl Write<Reply = ClaimView>,
-        remark: Option<Remark>,
+        statement: Statement,
     ) -> Reply<v1::LockReleaseResponse> {
-        let view = self.service.write_with(release, remark).await.map_err(status)?;
+        let view = self.service.write_with(release, statement).await.map_err(status)?;
         Ok(Response::new(v1::LockReleaseResponse {
             header: header(&self.service, view.mod_revision),
             claim: Some(convert::claim(view)),
@@ -95,14 +95,14 @@ impl lock_server::Lock for Frontend {
     }
 
     async fn release(&self, request: Request<v1::LockReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
-        let remark = gave_up(&request);
+        let statement = statement(&request, request.get_ref().outcome);
         let request = request.into_inner();
         let which = match request.token {
             0 => Which::Suffix(request.suffix),
             token => Which::Token(token),
         };
         let session = session_id(request.session_id)?;
-        self.released(Release(request.name, session, which), remark).await
+        self.released(Release(request.name, session, which), statement).await
     }
 
     async fn validate(&self, request: Request<v1::LockValidateRequest>) -> Reply<v1::LockValidateResponse> {
@@ -151,7 +151,7 @@ impl lock_server::Lock for Frontend {
 
     async fn force_release(&self, request: Request<v1::LockForceReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         let v1::LockForceReleaseRequest { name, token, reason } = request.into_inner();
-        self.released(ForceRelease(name, token, reason), None).await
+        self.released(ForceRelease(name, token, reason), Statement::default()).await
     }
 
     async fn set_permits(&self, request: Request<v1::LockSetPermitsRequest>) -> Reply<v1::LockSetPermitsResponse> {

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     convert::{self, header, response_header, session_info},
-    convert_request::{freshness, gave_up, mode, page, session_id, underway},
+    convert_request::{freshness, mode, page, session_id, statement, underway},
     errors::{Reply, limit_exceeded, refused_subject, requests_ended, status, stopping},
     frontend::Frontend,
 };
@@ -77,7 +77,8 @@ impl session_server::Session for Frontend {
 
     async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
         let id = session_id(request.get_ref().session_id)?;
-        let deleted = self.service.close_session(id, gave_up(&request)).await.map_err(subject_status)?;
+        let statement = statement(&request, request.get_ref().outcome);
+        let deleted = self.service.close_session(id, statement).await.map_err(subject_status)?;
         Ok(Response::new(v1::SessionCloseResponse { header: header(&self.service, 0), deleted }))
     }
 

@@ -66,6 +66,13 @@ def once(stage: Stage) -> None:
     def mark(name: str) -> str:
         return str(members.api("GET", f"kv/{name}~once")["value"].split()[0])
 
+    def outcomes(name: str) -> list[str]:
+        def holds() -> list[dict[str, str]]:
+            return list(members.api("GET", f"browse/lock?name={name}")["history"])
+
+        until("the history has both attempts", lambda: len(holds()) >= 2)
+        return ["lost" if hold["lost"] else hold["outcome"] for hold in reversed(holds())]
+
     @stage.each
     def repeats_an_unfinished_job(one: Driver) -> None:
         for how in ("fail", "cancel", "lose"):
@@ -84,6 +91,8 @@ def once(stage: Stage) -> None:
             one.send("finish", how)
             same("the second call ran", one.expect(how, "ran"), True)
             same("the mark", mark(one.name(how)), "done")
+            expected = ["lost" if how == "lose" else "failed", "succeeded"]
+            same(f"the history of `{how}`", outcomes(one.name(how)), expected)
         members.cli("once", one.name("fail"), "--", "false")
 
     members.cli("once", "shell", "--", "true")

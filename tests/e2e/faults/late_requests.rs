@@ -78,7 +78,7 @@ async fn late_claims_and_releases_spare_the_next_hold() {
     raw.lock.release(release("l", session_id, 0)).await.unwrap_err();
     assert!(raw.owns("l", next.token).await.unwrap());
 
-    raw.session.close(SessionCloseRequest { session_id }).await.unwrap();
+    raw.session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap();
     raw.lock.acquire(with_new_suffix).await.unwrap_err();
     let mut etcd = LockClient::new(raw.channel.clone());
     let with_new_lease =
@@ -88,7 +88,7 @@ async fn late_claims_and_releases_spare_the_next_hold() {
     etcd.unlock(unlock.clone()).await.unwrap();
     etcd.lock(with_new_lease().await).await.unwrap();
     etcd.unlock(unlock).await.unwrap();
-    raw.session.close(SessionCloseRequest { session_id }).await.unwrap_err();
+    raw.session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap_err();
     assert_eq!(raw.queue("l").await.unwrap().owner_count, 1);
 }
 

@@ -112,7 +112,7 @@ async fn a_guard_learns_that_it_lost_its_lock() {
     let guard = client.lock("l").acquire().await.unwrap();
     assert!(guard.is_valid() && !guard.remaining().is_zero());
     let session_id = guard.session().id();
-    raw.session.close(SessionCloseRequest { session_id }).await.unwrap();
+    raw.session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap();
     // The guard reports the loss that it notices first: the session's end or the claim's deletion.
     let lost = within("the guard to notice", guard.lost()).await;
     assert!(matches!(lost, Loss::Expired | Loss::Revoked), "{lost:?}");
@@ -201,7 +201,12 @@ async fn leadership_survives_a_node_and_moves_when_its_session_ends() {
     // Close the leading candidate's session. The other candidate then leads with a greater token,
     // and the former leader campaigns again.
     let mut changes = leader.changes();
-    cluster.raw(cluster.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
+    cluster
+        .raw(cluster.leader().await)
+        .session
+        .close(SessionCloseRequest { session_id: seen.session, outcome: None })
+        .await
+        .unwrap();
     let next = within("the other one to lead", other.wait_for_leadership()).await.unwrap();
     assert!(next > token);
     within("the first one to notice", async { while changes.next().await != Some(LatchState::Waiting) {} }).await;

@@ -38,7 +38,7 @@ async fn force_release(raw: &Raw, name: &str, token: u64) {
 }
 
 async fn close(raw: &Raw, session_id: u64) {
-    raw.clone().session.close(SessionCloseRequest { session_id }).await.unwrap();
+    raw.clone().session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap();
 }
 
 #[tokio::test]

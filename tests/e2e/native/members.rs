@@ -31,7 +31,7 @@ async fn any_member_takes_any_call() {
         assert!(within("a renewal", answers.message()).await.unwrap().unwrap().renewals[0].alive);
         let release = release(&key, session_id, claim.token);
         other.lock.release(release).await.unwrap();
-        other.session.close(SessionCloseRequest { session_id }).await.unwrap();
+        other.session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap();
     }
     cluster.settle().await;
 }

@@ -30,7 +30,7 @@ async fn sessions_that_are_not_alive() {
         refused("a claim at once", claim, Code::FailedPrecondition, "SESSION_UNKNOWN");
         let campaign = ElectionCampaignRequest { name, session_id, ..Default::default() };
         refused("a candidate", node.election.campaign(campaign).await, Code::FailedPrecondition, "SESSION_UNKNOWN");
-        let close = SessionCloseRequest { session_id };
+        let close = SessionCloseRequest { session_id, outcome: None };
         refused("closing", node.session.close(close).await, Code::NotFound, "SESSION_UNKNOWN");
         let describe = describe(session_id);
         refused("describing", node.session.describe(describe).await, Code::NotFound, "SESSION_UNKNOWN");
@@ -92,7 +92,7 @@ async fn revisions_that_are_gone_or_not_yet_there() {
         |sequence| PutRequest { request_id: Some(RequestId { session_id, sequence, write_id: 0 }), ..put("k", "x") };
     node.kv.put(numbered(100)).await.unwrap();
     refused("a number too old", node.kv.put(numbered(1)).await, Code::FailedPrecondition, "SEQUENCE_TOO_OLD");
-    let close = SessionCloseRequest { session_id };
+    let close = SessionCloseRequest { session_id, outcome: None };
     node.session.close(close).await.unwrap();
     assert_ne!(everything(&mut node).await, before, "the only valid write was applied");
     assert_eq!(node.versions_since_compaction("k").await, ["x", "3", "2"]);

@@ -51,9 +51,9 @@ async fn sessions_are_described_listed_and_closed() {
     assert_eq!(reported.keys, [bytes(&format!("bound/{id}"))]);
     let list = node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
     assert_eq!(list.sessions.iter().map(|info| info.session_id).collect::<Vec<_>>(), [id]);
-    let closed = node.session.close(SessionCloseRequest { session_id: id }).await.unwrap().into_inner();
+    let closed = node.session.close(SessionCloseRequest { session_id: id, outcome: None }).await.unwrap().into_inner();
     assert_eq!(closed.deleted, 1);
     assert_eq!(node.list("bound/").await.unwrap().count, 0);
-    let twice = node.session.close(SessionCloseRequest { session_id: id }).await;
+    let twice = node.session.close(SessionCloseRequest { session_id: id, outcome: None }).await;
     assert_eq!(refusal(twice), (Code::NotFound, "SESSION_UNKNOWN".into()));
 }

@@ -53,8 +53,12 @@ async fn every_protocol_names_its_client_and_an_expiry_says_so() {
     cluster.raw(1).put("k", "by gRPC").await.unwrap();
     Etcd::new(&cluster.endpoints()).put("k", "by etcd's API").await.unwrap();
     let body = r#"{"key": "aw==", "value": "dg=="}"#;
-    send_from([127, 0, 0, 2], address, format!("POST /v3/kv/put {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
-        .await;
+    send_from(
+        [127, 0, 0, 2],
+        address,
+        format!("POST /v3/kv/put {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+    )
+    .await;
     send_from([127, 0, 0, 3], address, format!("DELETE /v1/kv/k {head}\r\n\r\n")).await;
     let session = cluster.raw(1).open(3000).await.unwrap();
     cli.text(&["kv", "put", "k", "until the lease ends", "--session", &format!("{session:016x}")]).await;
@@ -89,7 +93,11 @@ async fn redis_clients_of_several_machines_keep_their_own_names_on_a_busy_key() 
     let cli = Cli::of(&cluster);
     for key in (2..10).map(|machine| format!("own/{machine}")).chain(["shared".to_owned()]) {
         for version in cli.objects(&["kv", "history", &format!("redis/0/{key}")]).await {
-            assert_eq!(version["author"]["address"], format!("127.0.0.{}", version["value"].as_str().unwrap()), "{key}");
+            assert_eq!(
+                version["author"]["address"],
+                format!("127.0.0.{}", version["value"].as_str().unwrap()),
+                "{key}"
+            );
         }
     }
 }

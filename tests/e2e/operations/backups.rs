@@ -78,7 +78,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     waiting.abort();
     // Sessions that are closed now still exist in the backup.
     for session_id in [holder, waiter, last.session_id] {
-        node.session.close(SessionCloseRequest { session_id }).await.unwrap();
+        node.session.close(SessionCloseRequest { session_id, outcome: None }).await.unwrap();
     }
     load.check(&cluster).await;
     cluster.kill_all().await.unwrap();

@@ -112,7 +112,7 @@ async fn a_holder_that_gives_up_is_a_loss_in_every_place() {
         node.lock.hold(LockHoldRequest { value: "anna".into(), ..hold }).await.unwrap();
     }
     for session_id in [8, 7] {
-        node.session.close(giving_up(SessionCloseRequest { session_id }, b"UNRENEWED")).await.unwrap();
+        node.session.close(giving_up(SessionCloseRequest { session_id, outcome: None }, b"UNRENEWED")).await.unwrap();
     }
 
     let history = Cli::of(&cluster).object(&["lock", "history", "job"]).await;

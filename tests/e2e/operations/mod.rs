@@ -11,6 +11,7 @@ mod certificates;
 mod checks;
 mod deployments;
 mod directories;
+mod jobs;
 mod logins;
 mod lost_locks;
 mod machines;

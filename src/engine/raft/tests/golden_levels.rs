@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
-    Caller, Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
-    SessionKind, State, Txn, WriteId, Writer,
+    Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request,
+    RequestId, SessionId, SessionKind, State, Txn, WriteId, Writer,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
     query::Stats,
@@ -141,6 +141,9 @@ fn level_6() {
     let by = Some(Caller { is_machine: true, ..Caller::default() });
     let writer = Some(Writer { address: Some([10, 0, 0, 7].into()), user: user(), is_machine: true });
     requests.push(Request { write_id: Some(WriteId { revision: 1, random: 7 }), by, writer, ..put.into() });
+    for outcome in [JobOutcome::Succeeded(false), JobOutcome::ExitCode(0), JobOutcome::Signal(9)] {
+        requests.push(Request { outcome: Some(outcome), ..Command::AdvanceRevision { to: 0 }.into() });
+    }
     assert!(requests[1..].iter().all(|request| request.level() == 6));
     let mut state = state();
     let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.clone() }).replies;

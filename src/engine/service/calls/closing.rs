@@ -1,8 +1,11 @@
-//! Ends sessions and claims, with the caller's remark for the lock history.
+//! Ends sessions and claims, with what the caller tells the lock history.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ringfence_core::{Command, Refusal, Reply, Request, RequestId, SessionId, levels::LEVEL_ETCD};
+use ringfence_core::{
+    Command, JobOutcome, Refusal, Reply, Request, RequestId, SessionId,
+    levels::{LEVEL_ETCD, LEVEL_OUTCOMES},
+};
 
 use super::{
     service::Service,
@@ -18,20 +21,37 @@ use crate::{
 /// disconnects the client, so the second attempt nearly always succeeds.
 const ATTEMPTS_MAX: usize = 16;
 
+/// A caller's statement for the lock history, as it ends a claim or a session.
+#[derive(Clone, Debug, Default)]
+pub struct Statement {
+    pub remark: Option<Remark>,
+    pub outcome: Option<JobOutcome>,
+}
+
+impl From<Option<Remark>> for Statement {
+    fn from(remark: Option<Remark>) -> Self {
+        Self { remark, outcome: None }
+    }
+}
+
 impl Service {
-    /// Writes like [`Service::write`] without an id, and puts the remark into the log.
-    pub async fn write_with<W: Write>(&self, write: W, remark: Option<Remark>) -> Result<W::Reply> {
+    /// Writes like [`Service::write`] without an id, and puts the statement into the log.
+    pub async fn write_with<W: Write>(&self, write: W, statement: impl Into<Statement>) -> Result<W::Reply> {
+        let Statement { remark, outcome } = statement.into();
         // Members below this level couldn't decode a remark.
         let has_level = || self.member().replica.level() >= LEVEL_ETCD;
         if remark.is_some() && !has_level() {
             // After an outage, this member may have yet to replay its log.
             self.catch_up().await?;
         }
-        let Some(remark) = remark.filter(|_| has_level()) else {
-            return self.write(write, None).await;
+        // A release must not fail over its outcome while the cluster is upgraded.
+        let outcome = outcome.filter(|_| self.level() >= LEVEL_OUTCOMES);
+        let request = Request { outcome, ..write.command().into() };
+        let reply = match remark.filter(|_| has_level()) {
+            Some(remark) => self.execute_with(vec![self.accept(request).await?], &remark).await,
+            None => self.submit(request, None).await,
         };
-        let request = self.accept(write.command().into()).await?;
-        W::reply(self.execute_with(vec![request], &remark).await?).ok_or(ServiceError::UnexpectedReply)
+        W::reply(reply?).ok_or(ServiceError::UnexpectedReply)
     }
 
     /// Proposes requests in one entry, with a remark on the last, and returns the last's reply.
@@ -51,11 +71,12 @@ impl Service {
     /// # Errors
     /// As [`Service::write`]. Only an admin may close a ZooKeeper session: most have no user, since
     /// their clients log in after opening them.
-    pub async fn close_session(&self, id: SessionId, remark: Option<Remark>) -> Result<u64> {
-        match self.write_with(CloseSession(id), remark.clone()).await {
+    pub async fn close_session(&self, id: SessionId, statement: impl Into<Statement>) -> Result<u64> {
+        let statement = statement.into();
+        match self.write_with(CloseSession(id), statement.clone()).await {
             Err(ServiceError::Refused(Refusal::AttachedElsewhere(_))) => {
                 self.administer().await?;
-                let reason = remark.filter(|remark| matches!(remark, Remark::Forced(_)));
+                let reason = statement.remark.filter(|remark| matches!(remark, Remark::Forced(_)));
                 let closed = Box::pin(self.close_attached(id, reason.unwrap_or(Remark::Forced(String::new()))));
                 CloseSession::reply(closed.await?).ok_or(ServiceError::UnexpectedReply)
             }

@@ -158,6 +158,11 @@ impl Visible {
         self.may.see.spans().flat_map(|names| self.state.queues_in(&names))
     }
 
+    /// Like [`Visible::locks`], for these names.
+    pub fn locks_in(&self, names: &Span) -> impl Iterator<Item = QueueRef<'_>> + use<'_> {
+        self.may.see.within(names).flat_map(|names| self.state.queues_in(&names))
+    }
+
     /// Visits the locks and elections that have waiters, in the order of their names.
     pub fn contended_locks(&self) -> impl Iterator<Item = QueueRef<'_>> {
         self.may.see.spans().flat_map(|names| self.state.contended_queues_in(&names))

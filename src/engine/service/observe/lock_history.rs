@@ -1,7 +1,9 @@
 //! Answers who held a lock, and how each hold ended, from the records of all members.
 
+use std::cmp::Reverse;
+
 use futures::future::{BoxFuture, join};
-use ringfence_core::{ClaimView, SessionId, Span, query::Queue};
+use ringfence_core::{ClaimView, SessionId, Span, levels::LEVEL_OUTCOMES, query::Queue};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange},
     v1::{LockHistoryRequest, LockHistoryResponse, LockKey, Period, RecordedHold},
@@ -13,7 +15,7 @@ use super::losses::{
     record::{self, Periods},
     search::{Search, node_key},
 };
-use super::{description, keyset::KeySet, lock_keys};
+use super::{caller_view::Visible, description, keyset::KeySet, lock_keys};
 use crate::{
     access::authorization::{Need, has_tree},
     calls::service::Service,
@@ -38,15 +40,22 @@ pub fn list<'a>(
         service.count().await?;
         let is_current = service.try_to_catch_up().await?;
         let mut present = Vec::new();
-        if wanted.name.is_empty() {
+        let wants_present = !wanted.lost && !wanted.failed;
+        if wanted.prefix || wanted.name.is_empty() {
             // An empty list would tell a caller who forgot to log in that nothing was lost.
-            if service.permissions()?.see.spans().next().is_none() {
-                service.check_locally(&Need::See(Span::Prefix(wanted.name.clone())))?;
+            let names = Span::Prefix(wanted.name.clone());
+            if service.permissions()?.see.within(&names).next().is_none() {
+                service.check_locally(&Need::See(names))?;
+            }
+            if wanted.prefix && wants_present {
+                let (asker, wanted) = (service.clone(), wanted.clone());
+                present = service.survey(move |visible| present_below(&asker, visible, &wanted)).await?;
             }
         } else {
             let (queue, _) = service.look(&Queue { name: wanted.name.clone(), limit: OWNERS_MAX })?;
-            present.extend(queue.owners.into_iter().filter(|_| !wanted.lost).map(|owner| present_hold(service, owner)));
-            if !wanted.lost && has_tree(&service.member().replica) && node_key(&wanted.name).is_some() {
+            present
+                .extend(queue.owners.into_iter().filter(|_| wants_present).map(|owner| present_hold(service, owner)));
+            if wants_present && has_tree(&service.member().replica) && node_key(&wanted.name).is_some() {
                 let name = wanted.name.clone();
                 let nodes = service.survey(move |visible| lock_keys::find(visible, &name, OWNERS_MAX)).await?;
                 present.extend(nodes.keys.into_iter().map(|node| present_node(service, node)));
@@ -57,8 +66,8 @@ pub fn list<'a>(
     })
 }
 
-/// Finds ended holds for the page, and leaves out what the caller may not see. Without a name, it
-/// includes the waiters that were removed by force.
+/// Finds ended holds for the page, and leaves out what the caller may not see. Without a name or a
+/// prefix, it includes the waiters that were removed by force.
 ///
 /// # Errors
 /// The caller's credentials are invalid, or this member is overloaded.
@@ -67,7 +76,8 @@ pub fn browse<'a>(
     members: &'a Members,
     wanted: LockHistoryRequest,
 ) -> BoxFuture<'a, Result<LockHistoryResponse>> {
-    let search = HoldSearch { with_waiters: wanted.name.is_empty(), wanted: Some(wanted), ..HoldSearch::default() };
+    let with_waiters = wanted.name.is_empty() && !wanted.prefix;
+    let search = HoldSearch { with_waiters, wanted: Some(wanted), ..HoldSearch::default() };
     Box::pin(gather(service, members, search, Vec::new()))
 }
 
@@ -79,6 +89,24 @@ fn present_hold(service: &Service, claim: ClaimView) -> RecordedHold {
         granted_wall_ms: claim.granted_wall_ms,
         ..held_by(service, claim.session, claim.session_owner, &claim.value)
     }
+}
+
+/// Returns enough of the present holds of a search by prefix.
+fn present_below(service: &Service, visible: &Visible, wanted: &LockHistoryRequest) -> Vec<RecordedHold> {
+    let locks = visible.locks_in(&Span::Prefix(wanted.name.clone()));
+    let owners = locks.flat_map(|lock| lock.claims().take(lock.owning()).map(move |claim| (lock.name, claim)));
+    let is_on_page = |token| wanted.before.as_ref().is_none_or(|last| last.ended.is_empty() && token < last.token);
+    let mut owners: Vec<_> = owners.filter(|(_, claim)| is_on_page(claim.token)).collect();
+    owners.sort_unstable_by_key(|(_, claim)| Reverse(claim.token));
+    owners.truncate(wanted.limit as usize + 1);
+    let holds = owners.into_iter().map(|(name, claim)| RecordedHold {
+        name: name.clone(),
+        token: claim.token,
+        claimed_wall_ms: claim.claimed_wall_ms,
+        granted_wall_ms: claim.granted_wall_ms.unwrap_or(0),
+        ..held_by(service, claim.session, visible.owner_of(&claim).to_owned(), visible.value_of(&claim))
+    });
+    holds.collect()
 }
 
 fn present_node(service: &Service, node: LockKey) -> RecordedHold {
@@ -120,7 +148,11 @@ async fn gather(
     if !has_tree(&service.member().replica) {
         parts.iter_mut().for_each(|part| part.nodes = None);
     }
-    Ok(LockHistoryResponse { silent_members, ..combine(&search, parts) })
+    let mut answer = LockHistoryResponse { silent_members, ..combine(&search, parts) };
+    if service.level() < LEVEL_OUTCOMES {
+        answer.outcomes_since_wall_ms = 0;
+    }
+    Ok(answer)
 }
 
 /// Restricts a search to what the caller may see.
@@ -165,8 +197,10 @@ fn extent_of(search: &Search<'_>, parts: &[LockRecords]) -> LockHistoryResponse 
     let mut seen = Coverage::default();
     parts.iter().for_each(|part| seen.add(part.seen.clone()));
     let since_wall_ms = search.wanted.since_wall_ms;
+    let lost_since_wall_ms = seen.since_wall_ms().unwrap_or_else(wall_ms);
     LockHistoryResponse {
-        lost_since_wall_ms: seen.since_wall_ms().unwrap_or_else(wall_ms),
+        lost_since_wall_ms,
+        outcomes_since_wall_ms: parts.iter().map(|part| part.outcomes_since_wall_ms).fold(lost_since_wall_ms, u64::max),
         all_since_wall_ms: all_since.filter(|_| search.wants_all_ends()).unwrap_or(0),
         gaps: seen.gaps().filter(|gap| gap.to_wall_ms >= since_wall_ms).collect(),
         overflows: periods(parts.iter().flat_map(|part| &part.overflows)).since(since_wall_ms).collect(),

@@ -77,10 +77,15 @@ final class OnceRun {
       if (!isDone) {
         interrupter.check();
         hasBegun = true;
+        // However the job ends, it has failed unless its success is recorded.
+        lock.session.hasSucceeded = false;
         job.run(lock);
         // Many jobs return normally when they are told to stop.
         interrupter.check();
+        // Without an answer, the history claims neither a success nor a failure.
+        lock.session.hasSucceeded = null;
         finish(lock);
+        lock.session.hasSucceeded = isDone;
       }
     } finally {
       dropKeeper();

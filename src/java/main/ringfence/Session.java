@@ -51,6 +51,9 @@ final class Session {
   /** The token of the lock that the session holds, or 0. */
   volatile long token;
 
+  /** Whether the job under that lock has succeeded, for its history. Null if that isn't known. */
+  volatile Boolean hasSucceeded;
+
   volatile boolean isAbandoned;
   private volatile Moment granted;
   private volatile boolean isUsed;

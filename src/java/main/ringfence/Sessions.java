@@ -174,7 +174,12 @@ final class Sessions {
 
   CompletableFuture<Boolean> close(Session session) {
     Limit life = Limit.of(Duration.ofNanos(session.ttlNanos), calls.open);
-    var closed = close(session.id, session.gaveUp(), life);
+    var request = SessionCloseRequest.newBuilder().setSessionId(session.id);
+    Boolean hasSucceeded = session.hasSucceeded;
+    if (hasSucceeded != null) {
+      request.getOutcomeBuilder().setSucceeded(hasSucceeded);
+    }
+    var closed = close(request.build(), session.gaveUp(), life);
     session.ending.end("its session was closed");
     alive.remove(session);
     return closed;
@@ -182,16 +187,16 @@ final class Sessions {
 
   /** Closes a session that may never have opened. */
   CompletableFuture<Boolean> close(long id) {
-    return close(id, "", Limit.of(Duration.ZERO));
+    var request = SessionCloseRequest.newBuilder().setSessionId(id).build();
+    return close(request, "", Limit.of(Duration.ZERO));
   }
 
   /**
    * Closes a session through any outage. If the login is stale, it tries again with each new token
    * while the session may last. The result is true if the session surely had no claim left.
    */
-  private CompletableFuture<Boolean> close(long id, String cause, Limit life) {
+  private CompletableFuture<Boolean> close(SessionCloseRequest request, String cause, Limit life) {
     String token = calls.token.current();
-    var request = SessionCloseRequest.newBuilder().setSessionId(id).build();
     var attempts = new AtomicInteger();
     var call =
         calls.retryAsync(
@@ -207,7 +212,7 @@ final class Sessions {
               if (error != null && !Failure.SESSION_GONE.contains(Failure.of(error).reason())) {
                 if (!Failure.of(error).isForbidden() || !life.isPastDeadline()) {
                   LOG.warn("a session may stay until its TTL: {}", Failure.of(error).message());
-                  closeWithNewToken(id, cause, life, token);
+                  closeWithNewToken(request, cause, life, token);
                 }
                 return false;
               }
@@ -215,12 +220,13 @@ final class Sessions {
             }));
   }
 
-  private void closeWithNewToken(long id, String cause, Limit life, String refused) {
+  private void closeWithNewToken(
+      SessionCloseRequest request, String cause, Limit life, String refused) {
     if (!calls.token.current().equals(refused)) {
-      close(id, cause, life);
+      close(request, cause, life);
     } else if (!life.isOver()) {
       calls.after(
-          Claimant.REFUSAL_PAUSE.toNanos(), () -> closeWithNewToken(id, cause, life, refused));
+          Claimant.REFUSAL_PAUSE.toNanos(), () -> closeWithNewToken(request, cause, life, refused));
     }
   }
 

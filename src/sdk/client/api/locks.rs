@@ -1,6 +1,5 @@
 //! Inspects and releases any client's locks.
 
-use bytes::Bytes;
 use ringfence_proto::v1;
 
 use super::{
@@ -128,7 +127,7 @@ impl Locks {
     /// # Errors
     /// [`Error::NotHeld`] if there is no such claim.
     pub async fn release(&self, name: impl AsRef<[u8]>, session: SessionId, token: Token) -> Result<Claim> {
-        let request = v1::LockReleaseRequest { name: copy(name), session_id: session, token, suffix: Bytes::new() };
+        let request = v1::LockReleaseRequest { name: copy(name), session_id: session, token, ..Default::default() };
         // Token 0 selects whichever claim the session has, so a late copy could release the next.
         let safety = if token == 0 { Safety::Once } else { Safety::Idempotent };
         let plan = self.client.write("release", safety).about(session, token);

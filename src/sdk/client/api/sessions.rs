@@ -57,7 +57,7 @@ impl Sessions {
     /// # Errors
     /// [`Error::SessionLost`] if no session has this id.
     pub async fn close(&self, id: SessionId) -> Result<u64> {
-        let request = v1::SessionCloseRequest { session_id: id };
+        let request = v1::SessionCloseRequest { session_id: id, outcome: None };
         let plan = self.client.write("close session", Safety::Idempotent).about(id, 0);
         match self.client.call(plan, request).await {
             Ok(answer) => Ok(answer.body.deleted),

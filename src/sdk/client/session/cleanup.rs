@@ -50,6 +50,7 @@ pub(crate) enum Cleanup {
         session: SessionId,
         ttl: Duration,
         cause: Option<GaveUp>,
+        outcome: Option<v1::JobOutcome>,
     },
     /// Closes a session that may or may not exist: the request to open it and make its first claim
     /// got no response. That request may still reach the cluster later, so the close is repeated.
@@ -61,6 +62,7 @@ pub(crate) enum Cleanup {
         session: SessionId,
         token: Token,
         cause: Option<GaveUp>,
+        outcome: Option<v1::JobOutcome>,
     },
     /// Withdraws the claim of a cancelled wait. The request that makes the claim may not have
     /// reached the cluster yet.
@@ -153,8 +155,8 @@ impl Cleaner {
     async fn clean_up(&self, cleanup: Cleanup, mut first: FirstAttempt) {
         match cleanup {
             Cleanup::Flush(done) => drop(done),
-            Cleanup::Close { session, ttl, cause } => {
-                let request = v1::SessionCloseRequest { session_id: session };
+            Cleanup::Close { session, ttl, cause, outcome } => {
+                let request = v1::SessionCloseRequest { session_id: session, outcome };
                 let _failure = self.retry_until_answered(request, cause, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
                 #[cfg(madsim)]
                 if let Some(Failure { error: Error::SessionLost { .. }, repeated: false }) = &_failure {
@@ -162,14 +164,16 @@ impl Cleaner {
                 }
             }
             Cleanup::Abandon { session } => {
-                self.repeat(v1::SessionCloseRequest { session_id: session }, None, first).await
+                self.repeat(v1::SessionCloseRequest { session_id: session, outcome: None }, None, first).await
             }
-            Cleanup::Release { name, session, token, cause } => {
-                let request = v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new() };
+            Cleanup::Release { name, session, token, cause, outcome } => {
+                let request =
+                    v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new(), outcome };
                 self.retry_until_answered(request, cause, ATTEMPT_TIME_MAX, &mut first).await;
             }
             Cleanup::Withdraw { name, session, suffix, cause } => {
-                self.repeat(v1::LockReleaseRequest { name, session_id: session, token: 0, suffix }, cause, first).await;
+                let request = v1::LockReleaseRequest { name, session_id: session, token: 0, suffix, outcome: None };
+                self.repeat(request, cause, first).await;
             }
         }
     }

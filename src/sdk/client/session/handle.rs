@@ -236,7 +236,7 @@ impl Session {
     /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
     /// reached.
     pub async fn close(&self) -> Result<()> {
-        match self.close_counting().await {
+        match self.close_counting(None).await {
             Ok(_) | Err(Error::SessionLost { .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -268,7 +268,7 @@ impl Session {
 
     /// Closes the session, and returns the number of deleted keys, or `None` if the session was
     /// already closed.
-    pub(crate) async fn close_counting(&self) -> Result<Option<u64>> {
+    pub(crate) async fn close_counting(&self, outcome: Option<v1::JobOutcome>) -> Result<Option<u64>> {
         let inner = &self.inner;
         inner.lease.end(Loss::Closed);
         if inner.closed.swap(true, Ordering::Relaxed) {
@@ -276,8 +276,8 @@ impl Session {
         }
         inner.client.send_to_renewer(RenewerCommand::Stop(self.id()));
         // Closes the session in the background if this call fails or is cancelled.
-        let mut guard = inner.client.clean_up_later(inner.closing());
-        let request = v1::SessionCloseRequest { session_id: self.id() };
+        let mut guard = inner.client.clean_up_later(inner.closing(outcome));
+        let request = v1::SessionCloseRequest { session_id: self.id(), outcome };
         let plan = inner.client.write("close session", Safety::Idempotent).about(self.id(), 0);
         let closed = inner.client.dispatcher().release(plan, request, inner.lease.gave_up()).await;
         if matches!(closed, Ok(_) | Err(Failure { error: Error::SessionLost { .. }, .. })) {
@@ -291,8 +291,8 @@ impl Session {
     }
 
     /// Ends the lease now, and closes the session in the background.
-    pub(crate) fn close_soon(&self) {
-        self.inner.close_soon();
+    pub(crate) fn close_soon(&self, outcome: Option<v1::JobOutcome>) {
+        self.inner.close_soon(outcome);
     }
 
     /// Returns the cleanup that withdraws this session's claim on `name`. The claim may not have
@@ -358,22 +358,22 @@ impl Drop for WriteNumber<'_> {
 }
 
 impl Inner {
-    fn closing(&self) -> Cleanup {
-        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl, cause: self.lease.gave_up() }
+    fn closing(&self, outcome: Option<v1::JobOutcome>) -> Cleanup {
+        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl, cause: self.lease.gave_up(), outcome }
     }
 
-    fn close_soon(&self) {
+    fn close_soon(&self, outcome: Option<v1::JobOutcome>) {
         self.lease.end(Loss::Closed);
         if !self.closed.swap(true, Ordering::Relaxed) {
             self.client.send_to_renewer(RenewerCommand::Stop(self.lease.id));
-            drop(self.client.clean_up_later(self.closing()));
+            drop(self.client.clean_up_later(self.closing(outcome)));
         }
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.close_soon();
+        self.close_soon(None);
     }
 }
 

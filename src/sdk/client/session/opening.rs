@@ -71,7 +71,7 @@ impl Client {
                 unanswered.disarm();
             }
             if is_refused && !failure.repeated {
-                drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl, cause: None }));
+                drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl, cause: None, outcome: None }));
             }
             not_opened(failure)
         })?;
@@ -82,7 +82,7 @@ impl Client {
             // Close the first attempt's session before returning. The caller wants the lock only if
             // it is free, and a claim left by the first attempt would make the lock look held.
             let plan = self.write("close session", Safety::Idempotent).about(session, 0);
-            let _ = self.call(plan, v1::SessionCloseRequest { session_id: session }).await;
+            let _ = self.call(plan, v1::SessionCloseRequest { session_id: session, outcome: None }).await;
         }
         Ok((opened, answer.body.claims))
     }

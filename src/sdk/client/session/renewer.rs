@@ -401,7 +401,8 @@ impl Renewer {
                 && let Some(cleanups) = cleanups.upgrade()
             {
                 let ttl = entry.lease.ttl;
-                let _ = cleanups.send(Cleanup::Close { session: *id, ttl, cause: entry.lease.gave_up() });
+                let _ =
+                    cleanups.send(Cleanup::Close { session: *id, ttl, cause: entry.lease.gave_up(), outcome: None });
             }
             over.is_some() || hangs(&entry.lease, self.max_blocking)
         });

@@ -116,7 +116,8 @@ impl Client {
             Arc::new(Lease::new(answer.body.session_id, Duration::from_millis(answer.body.ttl_ms), answer.sent));
         #[cfg(madsim)]
         crate::call::report_renewal(lease.id, lease.ttl, answer.sent, lease.remaining());
-        let close = self.clean_up_later(Cleanup::Close { session: lease.id, ttl: lease.ttl, cause: None });
+        let close =
+            self.clean_up_later(Cleanup::Close { session: lease.id, ttl: lease.ttl, cause: None, outcome: None });
         // A number helps only if the retry has a member to go to.
         self.dispatcher().learn_members(plan.deadline).await;
         Ok(Arc::new(Window::new(lease, close, opened_toward)))
@@ -143,7 +144,7 @@ async fn close(dispatcher: &Arc<Dispatcher>, window: Arc<Window>) {
     let Some(mut window) = Arc::into_inner(window) else { return };
     window.close.disarm();
     window.lease.end(Loss::Closed);
-    let request = v1::SessionCloseRequest { session_id: window.lease.id };
+    let request = v1::SessionCloseRequest { session_id: window.lease.id, outcome: None };
     let _ = dispatcher.call(upkeep("close session", &window, CLOSE_TIME), |_| request).await;
 }
 

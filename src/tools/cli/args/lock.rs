@@ -53,11 +53,13 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Show who held a lock or led an election, and how each hold ended.
+    /// Show who held a lock or led an election, and how each hold and its job ended.
     #[command(after_help = "\
 Examples:
   ringfence lock history nightly
   ringfence lock history nightly --lost --since 2d
+  ringfence lock history nightly/ --prefix --since 1d    each attempt of a job's runs
+  ringfence lock history --failed --since 12h            the failed and lost holds of all locks
   ringfence lock history --since '2026-03-01 03:00'      the lost holds of all locks
   ringfence lock history zk/locks/report                 nodes that ended with their ZooKeeper sessions
 
@@ -152,6 +154,12 @@ pub struct HistoryArgs {
     /// Name of the lock or election. Without it, lists the lost holds of all names.
     #[arg(value_parser = name())]
     pub name: Option<String>,
+    /// Include all names that begin with NAME.
+    #[arg(long, requires = "name")]
+    pub prefix: bool,
+    /// Only holds whose command or job failed, and those that --lost shows.
+    #[arg(long, conflicts_with = "lost")]
+    pub failed: bool,
     /// Only holds that were lost, or that their holders may have given up in an outage.
     #[arg(long)]
     pub lost: bool,

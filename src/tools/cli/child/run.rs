@@ -34,23 +34,30 @@ pub enum Ended<L> {
     Expiring,
 }
 
+/// How a command in the foreground ended.
+pub struct Finished<L> {
+    pub ended: Ended<L>,
+    /// The signal that ended the command, if one did.
+    pub signal: Option<i32>,
+    /// Whether the command exited while some of its processes were still running.
+    pub left_processes: bool,
+}
+
 /// Runs a command in its own process group until the command exits, `lost` resolves, or the lease
 /// of `session` nears its end. Then stops the command's remaining processes with TERM, and with
 /// KILL after the grace period or at the lease's end. Forwards signals to the group. The guard
 /// stops the command if this program can't.
-///
-/// Also returns whether the command exited while some of its processes were still running.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
     session: Option<&Session>,
     signals: &mut Signals,
     lost: impl Future<Output = L>,
-) -> Result<(Ended<L>, bool), Failure> {
+) -> Result<Finished<L>, Failure> {
     let lease = session.map(|session| Lease::new(session, args.grace));
     let mut lost = pin!(lost);
     if let Some(loss) = lost_before_start(lease.as_ref(), &mut lost).await {
-        return Ok((Ended::Lost(loss), false));
+        return Ok(Finished { ended: Ended::Lost(loss), signal: None, left_processes: false });
     }
     let mut job = Job::prepare().map_err(|error| Failure::io("signals", &error))?;
     let (mut child, mut group) = spawn(args, environment, lease.as_ref(), Place::Foreground)?;
@@ -85,7 +92,8 @@ pub async fn run<L>(
     }
     signals.note_command_end();
     let ended = stopped.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)?;
-    Ok((ended, left_processes))
+    let signal = child.try_wait().ok().flatten().and_then(|status| status.signal());
+    Ok(Finished { ended, signal, left_processes })
 }
 
 /// Like [`run`], but without the terminal and standard input, so that many commands can run at

@@ -8,7 +8,7 @@ use super::lock_keys::{is_redis, is_zookeeper, suggest_spelling};
 use crate::args::lock::HistoryArgs;
 use crate::context::{Context, Done};
 use crate::output::failure::Failure;
-use crate::output::{Object, aligned, escape, session_hex, wall_time};
+use crate::output::{Object, aligned, escape, exit, session_hex, wall_time};
 
 /// A member never returns more holds in one response.
 const PAGE: u32 = 1000;
@@ -18,7 +18,7 @@ const REDIS: &str = "Redis' locks aren't recorded, nor are their expiries. `ring
 
 /// Runs the command.
 pub async fn run(context: &Context, args: HistoryArgs) -> Done {
-    if args.name.as_deref() == Some("") {
+    if args.name.as_deref() == Some("") && !args.prefix {
         return Err(Failure::usage("the name is empty").next("leave it out to list the lost holds of all locks"));
     }
     let mut history = fetch(&context.client, &args).await;
@@ -32,11 +32,15 @@ pub async fn run(context: &Context, args: HistoryArgs) -> Done {
         }
     }
     let history = history?;
+    if (args.prefix || args.failed) && history.outcomes_since_wall_ms == 0 {
+        let message = "--prefix and --failed need feature level 6";
+        return Err(Failure::new(exit::REFUSED, "LEVEL_TOO_LOW", message).next("upgrade all members"));
+    }
     let name = args.name.as_deref().unwrap_or_default();
-    if history.holds.is_empty() {
+    if history.holds.is_empty() && !args.prefix {
         suggest_spelling(context, name);
     }
-    context.finish(|| object(&history), || table(&history, name) + &notes(&history, name).join("\n"))
+    context.finish(|| object(&history), || table(&history, name) + &notes(&history, &args).join("\n"))
 }
 
 /// Returns the newest holds, oldest first.
@@ -44,7 +48,9 @@ async fn fetch(client: &Client, args: &HistoryArgs) -> Result<LockHistoryRespons
     let locks = client.locks();
     let after = |holds: &[RecordedHold]| LockHistoryRequest {
         name: args.name.clone().unwrap_or_default().into(),
+        prefix: args.prefix,
         lost: args.lost,
+        failed: args.failed,
         since_wall_ms: args.since.unwrap_or(0),
         limit: PAGE.min(args.limit - holds.len() as u32),
         before: holds.last().cloned(),
@@ -74,8 +80,12 @@ fn object(history: &LockHistoryResponse) -> Object {
             .field("ttl_ms", hold.ttl_ms)
             .field("from_wall_ms", hold.granted_wall_ms)
             .field("to_wall_ms", time(hold.ended_wall_ms))
+            .field("duration_ms", time(hold.ended_wall_ms).map(|end| end.saturating_sub(hold.granted_wall_ms)))
             .field("ended", text(&hold.ended))
             .field("lost", hold.lost)
+            .field("outcome", hold.verdict())
+            .field("exit_code", hold.outcome.and_then(|outcome| outcome.exit_code()))
+            .field("signal", hold.outcome.and_then(|outcome| outcome.signal()))
             .field("by", text(&hold.by))
             .field("reason", text(&hold.reason))
             .field("outage", hold.outage.as_ref().map(period))
@@ -86,6 +96,7 @@ fn object(history: &LockHistoryResponse) -> Object {
         .field("more", history.more)
         .list("outages", history.outages.iter().map(period))
         .field("lost_since_wall_ms", history.lost_since_wall_ms)
+        .field("outcomes_since_wall_ms", time(history.outcomes_since_wall_ms))
         .field("all_since_wall_ms", time(history.all_since_wall_ms))
         .list("gaps", history.gaps.iter().map(period))
         .list("overflows", history.overflows.iter().map(period))
@@ -133,7 +144,8 @@ fn lasts_into(hold: &RecordedHold, outage: &Period) -> bool {
 }
 
 /// Says what the list may lack.
-fn notes(history: &LockHistoryResponse, name: &str) -> Vec<String> {
+fn notes(history: &LockHistoryResponse, args: &HistoryArgs) -> Vec<String> {
+    let name = args.name.as_deref().unwrap_or_default();
     let mut notes = Vec::new();
     if is_redis(name) {
         notes.push(REDIS.to_owned());
@@ -142,23 +154,36 @@ fn notes(history: &LockHistoryResponse, name: &str) -> Vec<String> {
         }
     }
     if history.holds.is_empty() {
-        notes.push("No such hold is on record.".to_owned());
+        let hint = if args.prefix || name.is_empty() { "" } else { " --prefix includes the names that begin so." };
+        notes.push(format!("No such hold is on record.{hint}"));
     }
     if history.more {
         notes.push(format!("These are the newest {} holds; --limit shows more.", history.holds.len()));
     }
     let since = moment(history.lost_since_wall_ms);
-    let is_of_nodes = !name.is_empty() && (is_zookeeper(name) || history.holds.iter().any(|hold| hold.name != name));
+    let has_other_names = !args.prefix && history.holds.iter().any(|hold| hold.name != name);
+    let is_of_nodes = !name.is_empty() && (is_zookeeper(name) || has_other_names);
     notes.push(match history.all_since_wall_ms {
         _ if is_of_nodes => format!(
             "The record begins at {since}. It has the lost nodes that you may read, on members from 0.6.0 on, recent \
              nodes of closed sessions, and none that a client deleted. Times are in UTC."
         ),
+        all if args.prefix && all > 0 => format!(
+            "Lost holds and outcomes are on record since {since}. Of the other holds, each lock's last 100 are, since \
+             {}. Times are in UTC.",
+            moment(all)
+        ),
         all if all <= history.lost_since_wall_ms => format!("The record is complete since {since}. Times are in UTC."),
-        all => {
-            format!("Lost holds are complete since {since}, and the others since {}. Times are in UTC.", moment(all))
-        }
+        all => format!(
+            "Lost holds and outcomes are on record since {since}, and the other holds since {}. Times are in UTC.",
+            moment(all)
+        ),
     });
+    let wants_outcomes = !is_of_nodes && (args.failed || history.all_since_wall_ms > 0);
+    if wants_outcomes && history.outcomes_since_wall_ms > history.lost_since_wall_ms.max(args.since.unwrap_or(0)) {
+        let since = moment(history.outcomes_since_wall_ms);
+        notes.push(format!("Before {since}, outcomes may be missing: first of all those of the busiest jobs."));
+    }
     for (periods, why) in [
         (&history.gaps, "no member that answered has a record of that time"),
         (&history.overflows, "more holds were lost than a member keeps"),

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
+use ringfence_proto::v1::job_outcome::Outcome as JobOutcome;
 use tokio::time::timeout;
 
 use super::claim_request::{Noun, Request};
 use super::waiting;
 use crate::args::RunArgs;
 use crate::child::environment;
-use crate::child::run::{self, Ended};
+use crate::child::run::{self, Ended, Finished};
 use crate::context::{Context, Done};
 use crate::output::exit;
 use crate::output::failure::Failure;
@@ -63,7 +64,8 @@ impl Held {
     }
 
     /// Runs a command, and returns its exit code or why it was stopped. `variable` is the
-    /// environment variable in which the command receives the claim's name.
+    /// environment variable in which the command receives the claim's name. The release then
+    /// reports the command's end to the lock's history.
     pub async fn run(
         &self,
         context: &Context,
@@ -77,7 +79,14 @@ impl Held {
         let mut environment = environment::variables(variable, &context.endpoints.0, &self.session, &claims);
         environment.extend(cluster_variables(context));
         let lost = self.ended(context.output);
-        let (ended, left_processes) = run::run(args, &environment, Some(&self.session), signals, lost).await?;
+        self.guard.set_outcome(Some(JobOutcome::Succeeded(false)));
+        let Finished { ended, signal, left_processes } =
+            run::run(args, &environment, Some(&self.session), signals, lost).await?;
+        self.guard.set_outcome(match (&ended, signal) {
+            (Ended::Exited(_), Some(signal)) => Some(JobOutcome::Signal(signal.cast_unsigned())),
+            (Ended::Exited(code), None) => Some(JobOutcome::ExitCode((*code).into())),
+            (Ended::Lost(_) | Ended::Expiring, _) => None,
+        });
         if let (Ended::Exited(code), true) = (&ended, left_processes) {
             let _ = self.outlived_exit.set(*code);
         }

@@ -135,7 +135,7 @@ impl Caller {
             }
             Operation::OpenSession => self.open(&mut raw).await.map(drop),
             Operation::CloseSession(id) => {
-                raw.session.close(self.show(v1::SessionCloseRequest { session_id: *id })).await.map(drop)
+                raw.session.close(self.show(v1::SessionCloseRequest { session_id: *id, outcome: None })).await.map(drop)
             }
             Operation::Sessions => raw.session.list(self.show(v1::SessionListRequest::default())).await.map(drop),
             Operation::Lock(_) | Operation::Campaign(_) => match self.open(&mut raw).await {

@@ -95,7 +95,10 @@ impl PastVersion {
         let SpillLocation { spill, offset, size, .. } = location;
         let numbers = [version.mod_revision(), spill, offset, size, location.bytes - size];
         let begin = bytes.len();
-        numbers.into_iter().chain(version.author().map(AuthorId::get)).for_each(|number| put_varint(&mut bytes, number));
+        numbers
+            .into_iter()
+            .chain(version.author().map(AuthorId::get))
+            .for_each(|number| put_varint(&mut bytes, number));
         bytes[begin - 1] = (bytes.len() - begin) as u8;
         Self(PackedVersion::from_bytes(&bytes))
     }

@@ -25,7 +25,7 @@ pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let connection = key_number(args, "over")?.unwrap_or(0);
     let write_id = args.take_key("write").map(write_id).transpose()?;
     let writer = args.take_key("from").map(writer).transpose()?;
-    let first = Request { id, write_id, by, writer, connection, command: command(name, args)? };
+    let first = Request { id, write_id, by, writer, connection, ..command(name, args)?.into() };
     let count = key_number(args, "count")?.unwrap_or(1);
     let mut requests = vec![first; count as usize];
     for (at, request) in requests.iter_mut().enumerate() {

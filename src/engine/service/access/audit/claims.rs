@@ -197,8 +197,16 @@ fn lost_sessions(entry: &Entry, outcome: &Outcome) -> Vec<Event> {
     firsts.filter(Hold::is_lost).map(event).collect()
 }
 
-/// The reason for a forced release is in its own event, `lock.forced`.
+/// Returns a job's outcome, or the cause of a loss. The reason for a forced release is in its own
+/// event, `lock.forced`.
 fn remark(hold: &Hold<&[u8]>) -> Option<String> {
+    if let Some(outcome) = hold.outcome {
+        return Some(match (outcome.exit_code(), outcome.signal()) {
+            (Some(code), _) => format!("exit code {code}"),
+            (_, Some(signal)) => format!("signal {signal}"),
+            _ => if hold.is_success() == Some(true) { "succeeded" } else { "failed" }.to_owned(),
+        });
+    }
     let has_one = hold.ending != Ending::Forced && !hold.reason.is_empty();
     has_one.then(|| String::from_utf8_lossy(hold.reason).into_owned())
 }

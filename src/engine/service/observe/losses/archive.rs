@@ -1,8 +1,8 @@
-//! Keeps the lost holds and the outages in bounded memory, and tracks what the file lacks.
+//! Keeps the lost holds, the outcomes and the outages in bounded memory, and tracks what the file
+//! lacks.
 
 use std::collections::BTreeMap;
 
-use prost::Message as _;
 use ringfence_proto::{
     peer::{LockRecords, Stretch},
     v1::RecordedHold,
@@ -10,12 +10,13 @@ use ringfence_proto::{
 
 use super::{
     coverage::Coverage,
-    record::{self, Key, Periods},
+    outcomes::Outcomes,
+    record::{self, Key, Periods, weight},
     search::Search,
 };
 
-/// Maximum memory of the expired and given-up holds, and again of the others: about 20 000 holds
-/// each. Beyond it, the oldest are dropped.
+/// Maximum memory of the expired and given-up holds, and again of the other lost ones, the failures
+/// and the successes: 12 000 to 20 000 holds each. Beyond it, the oldest are dropped.
 pub const SHELF_BYTES_MAX: usize = 8 << 20;
 /// The same for an archive of ZooKeeper's nodes. With more, version 0.5.0 might not read the file.
 pub const NODE_SHELF_BYTES_MAX: usize = 3 << 20;
@@ -27,6 +28,10 @@ pub struct Archive {
     /// Expiries are frequent, so they must not push out what people did.
     expired: Shelf,
     others: Shelf,
+    failures: Outcomes,
+    successes: Outcomes,
+    /// Outcomes from before this time may be missing.
+    outcomes_since_wall_ms: u64,
     pub outages: Periods,
     overflows: Periods,
     seen: Coverage,
@@ -41,16 +46,13 @@ struct Shelf {
     bytes: usize,
 }
 
-fn weight(hold: &RecordedHold) -> usize {
-    size_of::<(Key, RecordedHold)>() + hold.encoded_len()
-}
-
 impl Archive {
     pub fn add(&mut self, mut records: LockRecords) {
         self.seen.add(records.seen);
         if let Some(forgotten) = records.forgotten {
             self.forget(forgotten.last_revision, forgotten.to_wall_ms);
         }
+        self.forget_outcomes(records.outcomes_since_wall_ms);
         records.holds.retain(|hold| self.add_hold(hold));
         records.outages.retain(|outage| self.outages.add(*outage));
         records.overflows.retain(|overflow| self.overflows.add(*overflow));
@@ -68,6 +70,14 @@ impl Archive {
 
     /// Returns whether the hold is new.
     fn add_hold(&mut self, hold: &RecordedHold) -> bool {
+        if let Some(is_success) = hold.is_success() {
+            let outcomes = if is_success { &mut self.successes } else { &mut self.failures };
+            let is_new = outcomes.add(hold);
+            if let Some(dropped_wall_ms) = outcomes.trim(SHELF_BYTES_MAX) {
+                self.forget_outcomes(dropped_wall_ms.saturating_add(1));
+            }
+            return is_new;
+        }
         let is_frequent = matches!(hold.ended.as_str(), "expired" | record::GAVE_UP);
         let bytes_max = if record::is_node(hold) { NODE_SHELF_BYTES_MAX } else { SHELF_BYTES_MAX };
         let shelf = if is_frequent { &mut self.expired } else { &mut self.others };
@@ -94,11 +104,25 @@ impl Archive {
         self.forgotten.to_wall_ms = self.forgotten.to_wall_ms.max(wall_ms);
     }
 
+    fn forget_outcomes(&mut self, wall_ms: u64) {
+        self.outcomes_since_wall_ms = self.outcomes_since_wall_ms.max(wall_ms);
+    }
+
+    /// Returns the lost holds' two shelves, and then those of the outcomes.
+    fn shelves(&self) -> [&BTreeMap<Key, Box<RecordedHold>>; 4] {
+        [&self.expired.holds, &self.others.holds, &self.failures.holds, &self.successes.holds]
+    }
+
+    /// Visits all holds, in no order.
+    pub fn holds(&self) -> impl Iterator<Item = &RecordedHold> {
+        self.shelves().into_iter().flat_map(BTreeMap::values).map(Box::as_ref)
+    }
+
     /// Returns the newest holds that a search wants, and all that an answer says beside them.
     pub fn find(&self, search: &Search<'_>) -> LockRecords {
         let mut holds = Vec::new();
-        for shelf in [&self.expired, &self.others] {
-            let newest_first = shelf.holds.values().rev().map(Box::as_ref);
+        for shelf in self.shelves() {
+            let newest_first = shelf.values().rev().map(Box::as_ref);
             holds.extend(newest_first.filter(|hold| search.wants(hold)).take(search.enough()).cloned());
         }
         self.with(holds)
@@ -107,14 +131,14 @@ impl Archive {
     /// Returns the records for a new file.
     pub fn take_all(&mut self) -> LockRecords {
         self.unsaved = Some(LockRecords::default());
-        let holds = self.expired.holds.values().chain(self.others.holds.values()).map(Box::as_ref);
-        self.with(holds.cloned().collect())
+        self.with(self.holds().cloned().collect())
     }
 
     /// Returns the records to append to the file, or `None` if it must be written anew.
     pub fn take_unsaved(&mut self) -> Option<LockRecords> {
         let unsaved = std::mem::take(self.unsaved.as_mut()?);
-        Some(LockRecords { seen: self.seen.after(&self.forgotten), ..unsaved })
+        let seen = self.seen.after(&self.forgotten);
+        Some(LockRecords { seen, outcomes_since_wall_ms: self.outcomes_since_wall_ms, ..unsaved })
     }
 
     fn with(&self, holds: Vec<RecordedHold>) -> LockRecords {
@@ -124,6 +148,7 @@ impl Archive {
             overflows: self.overflows.since(0).collect(),
             seen: self.seen.after(&self.forgotten),
             forgotten: Some(self.forgotten),
+            outcomes_since_wall_ms: self.outcomes_since_wall_ms,
             ..LockRecords::default()
         }
     }

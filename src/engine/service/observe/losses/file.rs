@@ -26,7 +26,7 @@ const DRAFT: &str = ".lock-history.new";
 const MAGIC: &[u8] = b"ringfence lock history 1\n";
 /// After this many appended bytes, the file is written anew, without the dropped holds.
 const APPENDED_BYTES_MAX: usize = 4 << 20;
-const READ_BYTES_MAX: usize = 2 * (SHELF_BYTES_MAX + NODE_SHELF_BYTES_MAX + APPENDED_BYTES_MAX);
+const READ_BYTES_MAX: usize = 2 * (2 * SHELF_BYTES_MAX + NODE_SHELF_BYTES_MAX + APPENDED_BYTES_MAX);
 
 /// The content of an earlier process's file.
 pub struct Stored {

@@ -1,4 +1,7 @@
-//! Collects the losses of applied entries, until a background task or a search takes them.
+//! Collects the losses and outcomes of applied entries, until a background task or a search takes
+//! them.
+
+use std::collections::BTreeSet;
 
 use ringfence_core::{Revision, SessionId};
 use ringfence_metrics::{LOCKS_LOST, LOSS_CAUSES, ZOOKEEPER_SESSIONS_LOST};
@@ -7,7 +10,10 @@ use ringfence_proto::{
     v1::{Period, RecordedHold},
 };
 
-use super::record;
+use super::{
+    outcomes::{Job, job_of},
+    record,
+};
 use crate::ended::{Ending, Hold};
 
 /// Maximum losses of one cause that are kept from one minute, so that a single dead client can't
@@ -43,6 +49,10 @@ struct Minute {
     losses: [usize; LOSS_CAUSES.len()],
     overflow: Option<Period>,
     sessions: [usize; LOSS_CAUSES.len()],
+    /// The numbers of failures and of successes.
+    outcomes: [usize; 2],
+    /// The jobs that had an outcome of this kind after the minute was full.
+    late_jobs: BTreeSet<(Job, bool)>,
 }
 
 impl Intake {
@@ -65,8 +75,16 @@ impl Intake {
         self.records.seen.extend(self.seen.replace(next));
     }
 
-    /// Keeps the hold if it is lost, and a waiter if it was removed by force.
+    /// Notes that outcomes from before this time are missing.
+    pub fn outcomes_begin(&mut self, wall_ms: u64) {
+        self.records.outcomes_since_wall_ms = self.records.outcomes_since_wall_ms.max(wall_ms);
+    }
+
+    /// Keeps the hold if it is lost or has an outcome, and a waiter if it was removed by force.
     pub fn ended(&mut self, hold: &Hold<&[u8]>, leader: u64) {
+        if let Some(is_success) = hold.is_success() {
+            return self.keep_outcome(hold, is_success);
+        }
         if !hold.is_lost() && hold.ending != Ending::Forced {
             return;
         }
@@ -122,6 +140,20 @@ impl Intake {
             self.overflow(hold);
         }
         number
+    }
+
+    /// A full minute still keeps one outcome of each job, so that a busy job hides no other.
+    fn keep_outcome(&mut self, hold: &Hold<&[u8]>, is_success: bool) {
+        let Minute { outcomes, late_jobs, .. } = &mut self.minute;
+        let number = &mut outcomes[usize::from(is_success)];
+        *number += 1;
+        if *number <= KEPT_PER_MINUTE
+            || (late_jobs.len() < KEPT_PER_MINUTE && late_jobs.insert((job_of(hold.name), is_success)))
+        {
+            self.records.holds.push(record::of(hold));
+        } else {
+            self.outcomes_begin(hold.ended_wall_ms.saturating_add(1));
+        }
     }
 
     fn overflow(&mut self, hold: &Hold<&[u8]>) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message as _;
 use ringfence_core::{Revision, SessionId, Token, tree::path_of};
 use ringfence_proto::v1::{Period, RecordedHold};
 
@@ -26,6 +27,11 @@ pub type Key = (Revision, Token, Bytes);
 
 pub fn key(hold: &RecordedHold) -> Key {
     (if hold.ended.is_empty() { Revision::MAX } else { hold.revision }, hold.token, hold.name.clone())
+}
+
+/// The memory of a hold in the archive, in bytes.
+pub fn weight(hold: &RecordedHold) -> usize {
+    size_of::<(Key, RecordedHold)>() + hold.encoded_len()
 }
 
 /// Whether the record is that of a ZooKeeper node, and not of a claim.
@@ -60,6 +66,7 @@ pub fn of(hold: &Hold<&[u8]>) -> RecordedHold {
         by: text(if hold.ending == Ending::GaveUp { b"its holder" } else { hold.by }),
         holder: description::holder(&text(hold.owner), hold.session, hold.value),
         reason: text(hold.reason),
+        outcome: hold.outcome,
         ..RecordedHold::default()
     }
 }
@@ -134,10 +141,29 @@ pub fn explain(hold: &mut RecordedHold, outages: &Periods) {
         _ if hold.ended.is_empty() && is_node(hold) => "owns the node".to_owned(),
         _ if hold.ended.is_empty() => "holds it".to_owned(),
         _ if hold.lost => format!("lost: {}", cause(hold)),
+        _ if let Some(verdict) = hold.verdict() => outcome(hold, verdict),
         _ if is_node(hold) => "its client closed the session".to_owned(),
         Some(outage) => format!("perhaps lost: released {}, with a TTL of {}", after(&outage), seconds(hold.ttl_ms)),
         None => "released".to_owned(),
     };
+}
+
+fn outcome(hold: &RecordedHold, verdict: &str) -> String {
+    let outcome = hold.outcome.unwrap_or_default();
+    let detail = match (outcome.exit_code(), outcome.signal()) {
+        (Some(code @ 1..), _) => format!(": exit code {code}"),
+        (_, Some(signal)) => format!(": signal {signal}"),
+        _ => String::new(),
+    };
+    format!("{verdict} after {}{detail}", length(hold.ended_wall_ms.saturating_sub(hold.granted_wall_ms)))
+}
+
+fn length(ms: u64) -> String {
+    match ms / 1000 {
+        ..60 => seconds(ms),
+        whole @ ..3600 => format!("{} min {} s", whole / 60, whole % 60),
+        whole => format!("{} h {} min", whole / 3600, whole / 60 % 60),
+    }
 }
 
 fn after(outage: &Period) -> String {

@@ -13,7 +13,7 @@ use ringfence_proto::{
 };
 
 use super::record::{self, Key};
-use crate::observe::keyset::KeySet;
+use crate::{ended::Hold, observe::keyset::KeySet};
 
 pub struct Search<'a> {
     pub wanted: &'a LockHistoryRequest,
@@ -46,23 +46,44 @@ impl<'a> Search<'a> {
 
     /// Whether the search also wants the holds that their holders released.
     pub fn wants_all_ends(&self) -> bool {
-        !self.wanted.lost && !self.wanted.name.is_empty()
+        !self.wanted.lost && !self.wanted.failed && self.has_names()
+    }
+
+    /// Whether the caller gave a name or a prefix. Otherwise it wants the incidents of all locks.
+    pub fn has_names(&self) -> bool {
+        self.wanted.prefix || !self.wanted.name.is_empty()
+    }
+
+    /// Whether the search wants a hold that is still in memory, by the way in which it ended.
+    pub fn wants_end(&self, hold: &Hold<&[u8]>) -> bool {
+        hold.granted_wall_ms.is_some() && (hold.is_lost() || self.wants_outcome(hold.is_success()))
+    }
+
+    fn wants_outcome(&self, is_success: Option<bool>) -> bool {
+        self.wants_all_ends() || (self.wanted.failed && is_success == Some(false))
     }
 
     pub fn wants(&self, hold: &RecordedHold) -> bool {
         (if record::is_node(hold) { self.wants_node(&hold.name) } else { self.wants_lock(&hold.name) })
             && (hold.ended.is_empty() || hold.ended_wall_ms >= self.wanted.since_wall_ms)
+            && (hold.outcome.is_none() || self.wants_outcome(hold.is_success()))
             && (self.with_waiters || hold.granted_wall_ms > 0)
             && self.before.as_ref().is_none_or(|before| record::key(hold) < *before)
     }
 
-    fn wants_lock(&self, name: &[u8]) -> bool {
-        (self.wanted.name.is_empty() || self.wanted.name == name) && self.visible.contains(name)
+    pub fn wants_lock(&self, name: &[u8]) -> bool {
+        self.wants_rest(name.strip_prefix(&self.wanted.name[..]), <[u8]>::is_empty) && self.visible.contains(name)
+    }
+
+    /// Judges a name by what follows the wanted one in it.
+    fn wants_rest(&self, rest: Option<&[u8]>, is_exact: impl Fn(&[u8]) -> bool) -> bool {
+        self.wanted.name.is_empty() || rest.is_some_and(|rest| self.wanted.prefix || is_exact(rest))
     }
 
     pub fn wants_node(&self, key: &[u8]) -> bool {
         let rest = self.node.as_ref().and_then(|node| key.strip_prefix(&node[..]));
-        (self.wanted.name.is_empty() || matches!(rest, Some([] | [b'/', ..]))) && self.readable.contains(key)
+        let is_too_far = self.wanted.name.ends_with(b"/") && !rest.is_none_or(is_at_or_below);
+        self.wants_rest(rest, is_at_or_below) && !is_too_far && self.readable.contains(key)
     }
 
     /// One hold more than a page shows whether another page follows.
@@ -78,6 +99,10 @@ impl<'a> Search<'a> {
         holds.dedup_by(|one, other| record::key(one) == record::key(other));
         holds.truncate(self.enough());
     }
+}
+
+fn is_at_or_below(rest: &[u8]) -> bool {
+    matches!(rest, [] | [b'/', ..])
 }
 
 /// Returns the key of the node that `zk/PATH` or `/PATH` stands for.

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, sync::Arc};
 
-use ringfence_core::{Claim, Command, Entry, SessionId, query::Stats};
+use ringfence_core::{Caller, Claim, Command, Entry, JobOutcome, SessionId, levels::LEVEL_OUTCOMES, query::Stats};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange, Stretch},
     v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold},
@@ -218,4 +218,49 @@ fn a_huge_session_hides_no_other_and_counts_once() {
     let records = intake.take();
     assert_eq!((records.holds.len(), records.overflows.len()), (NODES_KEPT + 1, 1));
     assert_eq!((intake.to_log.last().unwrap().session_id, intake.not_logged), (2, 0));
+}
+
+fn attempt(member: &Member, ms: u64, id: u64, name: String, outcome: JobOutcome) {
+    let mut entry = entry(ms, [open(id, 9000), Command::Claim(Claim::new(name, SessionId(id))), close(id)]);
+    entry.requests[2].outcome = Some(outcome);
+    member.replica.apply(member.replica.applied() + 1, Some(&entry));
+}
+
+#[test]
+fn a_flood_of_successes_hides_no_other_job_and_the_record_admits_its_gap() {
+    let directory = tempfile::tempdir().unwrap();
+    let member = Member::start(Some(directory.path()), 7);
+    member.apply(1, [Command::RaiseLevel { level: LEVEL_OUTCOMES }]);
+    let succeed = |ms, id, name| attempt(&member, ms, id, name, JobOutcome::ExitCode(0));
+    // The first minute is full before the nightly job ends, and five minutes fill the shelf.
+    for minute in 1..=5 {
+        for number in 1..=KEPT_PER_MINUTE as u64 + 1 {
+            succeed(minute * 60_000, number, format!("tick/{minute}-{number}"));
+        }
+        if minute == 1 {
+            succeed(60_001, 1, "nightly/1".to_owned());
+            succeed(60_002, 1, "tick/late".to_owned());
+        }
+        member.keeper.save(true).unwrap();
+    }
+    let restarted = Member::start(Some(directory.path()), 7);
+    let wanted =
+        LockHistoryRequest { name: "nightly/".into(), prefix: true, limit: 9, ..LockHistoryRequest::default() };
+    let answer = ask(&[&restarted], wanted);
+    assert_eq!(answer.holds.iter().map(RecordedHold::verdict).collect::<Vec<_>>(), [Some("succeeded")]);
+    assert!(answer.outcomes_since_wall_ms > 120_000 && answer.lost_since_wall_ms < 60_000, "{answer:?}");
+    assert_eq!(losses(&[&restarted]).holds, []);
+}
+
+#[test]
+fn another_user_cannot_report_the_holders_success() {
+    let member = Member::start(None, 7);
+    member.apply(1, [Command::RaiseLevel { level: LEVEL_OUTCOMES }]);
+    member.apply(2, take(1, 9000));
+    let mut closing = entry(3, [close(1)]);
+    closing.requests[0].by = Some(Caller::new("mallory", 0));
+    closing.requests[0].outcome = Some(JobOutcome::ExitCode(0));
+    member.replica.apply(member.replica.applied() + 1, Some(&closing));
+    let [hold] = &losses(&[&member]).holds[..] else { panic!("not one loss") };
+    assert_eq!((hold.lost, hold.outcome), (true, None));
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_core::{Entry, Outcome, State, query::Stats};
+use ringfence_core::{Entry, Outcome, State, levels::LEVEL_OUTCOMES, query::Stats};
 use ringfence_replica::Observer;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,7 +23,7 @@ use crate::{
 /// The number of holds kept per lock. Claims that ended while still waiting are counted separately,
 /// with the same limit.
 pub(super) const HOLDS_PER_LOCK: usize = 100;
-/// Maximum number of chunks, for all locks together. A chunk takes 92 KiB. Beyond this number, the
+/// Maximum number of chunks, for all locks together. A chunk takes 96 KiB. Beyond this number, the
 /// oldest chunk is dropped.
 pub(super) const CHUNKS_MAX: usize = 200;
 /// Pruning runs after this many new chunks. It runs this rarely so that it visits each hold only a
@@ -61,6 +61,10 @@ impl Observer for Holds {
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
         log.losses.applied(entry.wall_ms, outcome.revision);
+        // A new cluster raises its level before any lock is held.
+        if outcome.level == Some(LEVEL_OUTCOMES) && outcome.revision > 1 {
+            log.losses.outcomes_begin(entry.wall_ms);
+        }
         if log.is_of_nodes {
             for node in ended::nodes(entry, outcome) {
                 log.push(&node);

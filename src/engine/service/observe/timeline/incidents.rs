@@ -68,7 +68,8 @@ impl Incidents {
         let may_be_lost = |hold: &Hold<&[u8]>| {
             let near = |granted| self.archive.outages.outage_near(granted, hold.ended_wall_ms, hold.ttl_ms);
             let outage = hold.granted_wall_ms.and_then(near);
-            !hold.is_lost() && outage.is_some_and(|outage| record::outlasts_lease(&outage, hold.ttl_ms))
+            let is_explained = hold.is_lost() || hold.outcome.is_some();
+            !is_explained && outage.is_some_and(|outage| record::outlasts_lease(&outage, hold.ttl_ms))
         };
         let snapshot = holds.snapshot();
         let recent = snapshot.newest_first().take_while(|hold| hold.ended_wall_ms >= self.swept_wall_ms);

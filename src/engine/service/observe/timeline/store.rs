@@ -10,13 +10,17 @@ use parking_lot::{Mutex, MutexGuard};
 use ringfence_metrics::{Counter, ENTRY_COMMIT, Histogram, LOG_SYNC, OUTAGE_MS, OUTAGES};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, Report},
-    v1::Period,
+    v1::{Period, RecordedHold},
 };
 use ringfence_replica::Replica;
 use tokio::time::Instant;
 
 use super::{
-    elections::Elections, holds::Holds, incidents::Incidents, load::Samples, roster::Roster,
+    elections::Elections,
+    holds::{Holds, HoldsSnapshot},
+    incidents::Incidents,
+    load::Samples,
+    roster::Roster,
     service_times::ServiceTimes,
 };
 use crate::{
@@ -90,13 +94,15 @@ impl History {
     pub(crate) fn find(&self, search: &HoldSearch) -> LockRecords {
         let Some(search) = Search::of(search) else { return LockRecords::default() };
         let mut found = self.settled().archive.find(&search);
-        if !search.wanted.name.is_empty() {
-            // Memory also has the losses of an overflow.
+        // Memory also has the losses of an overflow.
+        if search.wanted.prefix {
+            let snapshot = self.holds.snapshot();
+            found.holds.extend(newest_below(&snapshot, &search));
+            found.all_since_wall_ms = snapshot.since_wall_ms;
+        } else if search.has_names() {
             let snapshot = self.holds.snapshot();
             let past = snapshot.of(&search.wanted.name);
-            found
-                .holds
-                .extend(past.holds.iter().filter(|hold| search.wants_all_ends() || hold.is_lost()).map(record::of));
+            found.holds.extend(past.holds.iter().filter(|hold| search.wants_end(hold)).map(record::of));
             found.all_since_wall_ms = past.since_wall_ms;
         }
         search.select(&mut found.holds);
@@ -108,7 +114,7 @@ impl History {
         if search.node.is_some() {
             let snapshot = self.nodes.snapshot();
             let below = snapshot.newest_first().filter(|node| search.wants_node(node.name));
-            found.holds.extend(below.filter(|it| search.wants_all_ends() || it.is_lost()).map(|it| record::of(&it)));
+            found.holds.extend(below.filter(|it| search.wants_end(it)).map(|it| record::of(&it)));
             found.all_since_wall_ms = snapshot.since_wall_ms;
         }
         search.select(&mut found.holds);
@@ -173,4 +179,17 @@ impl History {
             roster.stopped(wall_ms(), from, report.started_wall_ms);
         }
     }
+}
+
+/// Returns enough of the newest holds of a search by prefix.
+fn newest_below(snapshot: &HoldsSnapshot, search: &Search<'_>) -> Vec<RecordedHold> {
+    let mut found: Vec<RecordedHold> = Vec::new();
+    for hold in snapshot.newest_first().filter(|hold| search.wants_lock(hold.name) && search.wants_end(hold)) {
+        // An answer orders one entry's holds differently, so the search ends between entries.
+        if found.len() >= search.enough() && found.last().is_some_and(|last| last.revision > hold.revision) {
+            break;
+        }
+        found.extend(Some(record::of(&hold)).filter(|hold| search.wants(hold)));
+    }
+    found
 }

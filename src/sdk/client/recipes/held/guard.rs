@@ -160,7 +160,7 @@ impl LockGuard {
     }
 
     async fn release_with_session(&self) -> Result<()> {
-        match self.session().close_counting().await? {
+        match self.session().close_counting(self.held.outcome()).await? {
             Some(deleted) if deleted < self.claims().len() as u64 => {
                 Err(self.not_held("it was already gone before the release"))
             }
@@ -176,6 +176,7 @@ impl LockGuard {
             session_id: self.session().id(),
             token: claim.token,
             suffix: Bytes::new(),
+            outcome: self.held.outcome(),
         };
         let plan = client.write("release", Safety::Idempotent).about(self.session().id(), claim.token);
         let released = client.dispatcher().release(plan, request, self.session().lease().gave_up()).await;
@@ -199,7 +200,8 @@ impl LockGuard {
             return self.session().withdrawal(&claim.name, &claim.suffix);
         }
         let cause = self.session().lease().gave_up();
-        Cleanup::Release { name: claim.name.clone(), session: self.session().id(), token: claim.token, cause }
+        let outcome = self.held.outcome();
+        Cleanup::Release { name: claim.name.clone(), session: self.session().id(), token: claim.token, cause, outcome }
     }
 
     fn not_held(&self, message: &str) -> Error {
@@ -225,7 +227,7 @@ impl Drop for LockGuard {
             return;
         }
         match self.own {
-            true => self.session().close_soon(),
+            true => self.session().close_soon(self.held.outcome()),
             false if self.session().is_closed() => {}
             false => self.claims().iter().for_each(|claim| drop(self.session().release_later(self.cleanup(claim)))),
         }

@@ -12,6 +12,8 @@ use std::{
 };
 
 use futures::future::select_all;
+use parking_lot::Mutex;
+use ringfence_proto::v1::{JobOutcome, job_outcome::Outcome};
 
 use super::revocation::{Bookmark, deleted};
 use crate::{
@@ -50,6 +52,8 @@ struct Shared {
     /// One task watches the claims for as long as they are held, so other waits need no watch.
     is_watched: AtomicBool,
     has_logged_loss: AtomicBool,
+    /// How the work has ended, for the lock's history.
+    outcome: Mutex<Option<JobOutcome>>,
     /// The fence's SQL for each kind of database. Drivers' futures borrow it from here.
     fences: [OnceLock<String>; 2],
 }
@@ -66,8 +70,20 @@ impl HeldLock {
             is_unsaved: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
             has_logged_loss: AtomicBool::new(false),
+            outcome: Mutex::default(),
             fences: Default::default(),
         }))
+    }
+
+    /// Sets the outcome that the release reports to the lock's history. Only for `once` and the
+    /// command line.
+    #[doc(hidden)]
+    pub fn set_outcome(&self, outcome: Option<Outcome>) {
+        *self.0.outcome.lock() = outcome.map(JobOutcome::from);
+    }
+
+    pub(super) fn outcome(&self) -> Option<JobOutcome> {
+        *self.0.outcome.lock()
     }
 
     /// The fencing token: give it to the resource that the lock protects. For a set of locks, this

@@ -311,7 +311,7 @@ impl Drop for LeaderLatch {
     fn drop(&mut self) {
         // The latch's task would close the session too, but a flush could overtake that task.
         if let Some(session) = self.shared.close(None) {
-            session.close_soon();
+            session.close_soon(None);
         }
     }
 }
@@ -337,7 +337,7 @@ impl Shared {
     fn advance(&self, candidacy: Candidacy, session: Option<Session>) -> Option<Session> {
         let mut current = self.session.lock();
         if self.candidacy.get().is_closed() {
-            session?.close_soon();
+            session?.close_soon(None);
             return None;
         }
         self.candidacy.set(candidacy);

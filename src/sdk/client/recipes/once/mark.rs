@@ -23,13 +23,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringfence_proto::v1::job_outcome::Outcome;
 use tokio::time::sleep;
 
 use super::memory;
 use crate::{
     api::{Compare, GetOptions, KeyValue, LockMode, Op, OpResult, PutOptions, RangeResult, Txn, TxnResult, copy},
     call::{Backoff, Error, Moment, Result, Revision, Token},
-    recipes::{held::LockGuard, lock::Lock},
+    recipes::{
+        held::{HeldLock, LockGuard},
+        lock::Lock,
+    },
     session::{Client, Session, SessionOptions},
 };
 
@@ -165,16 +169,12 @@ impl Once {
             if let (None, Some(keep)) = (&mark_session, keep) {
                 mark_session = Some(self.open_mark_session(session, keep).await?);
             }
-            let run = OnceRun {
-                once: self.clone(),
-                session: session.clone(),
-                token: claim.token,
-                owner: claim.session_owner.clone(),
-                mark_session: mark_session.clone(),
-            };
+            let run = OnceRun { once: self.clone(), lock: guard.handle(), mark_session: mark_session.clone() };
             let revision = revision_of(mark.as_ref());
             let txn = run.set_mark(RUNNING, Some(mark_session.as_ref().unwrap_or(session)));
             if commit(session, &txn.when(Compare::mod_revision(self.mark()).equals(revision))).await?.succeeded {
+                // However the caller ends the run, it has failed unless its success is recorded.
+                guard.set_outcome(Some(Outcome::Succeeded(false)));
                 return Ok(OnceTurn::Ours(run));
             }
             mark = self.read_mark(session).await?;
@@ -224,10 +224,7 @@ impl Once {
 #[must_use = "the run is given up when this is dropped"]
 pub struct OnceRun {
     once: Once,
-    /// The lock's session.
-    session: Session,
-    token: Token,
-    owner: String,
+    lock: HeldLock,
     /// `None` if the mark is to stay for ever.
     mark_session: Option<Session>,
 }
@@ -244,24 +241,34 @@ impl OnceRun {
     pub async fn finish(mut self) -> Result<()> {
         #[cfg(madsim)]
         ringfence_probes::plant!(OnceMarkNotKept => return self.record_success().await.map(drop));
+        // Without an answer, the history claims neither a success nor a failure.
+        self.lock.set_outcome(None);
+        let finished = self.keep_success().await;
+        if !matches!(finished, Err(Error::Unknown { .. })) {
+            self.lock.set_outcome(Some(Outcome::Succeeded(finished.is_ok())));
+        }
+        finished
+    }
+
+    async fn keep_success(&mut self) -> Result<()> {
         // From here on, keep the mark's session open even if this future is dropped, because the
         // mark may already record the success.
         self.mark_session.iter().for_each(Session::leave);
         let mut answer = self.record_success().await;
         if let (Err(Error::SessionLost { .. }), Some(closed)) = (&answer, &self.mark_session)
-            && self.session.is_valid()
+            && self.lock.session().is_valid()
         {
             // Another client closed the mark's session, which deleted the mark.
-            let reopened = self.once.open_mark_session(&self.session, closed.ttl()).await?;
+            let reopened = self.once.open_mark_session(self.lock.session(), closed.ttl()).await?;
             reopened.leave();
             self.mark_session = Some(reopened);
             answer = self.record_success().await;
         }
-        if answer?.succeeded { Ok(()) } else { Err(not_held(self.token)) }
+        if answer?.succeeded { Ok(()) } else { Err(not_held(self.lock.token())) }
     }
 
     async fn record_success(&self) -> Result<TxnResult> {
-        commit(&self.session, &self.set_mark(DONE, self.mark_session.as_ref())).await
+        commit(self.lock.session(), &self.set_mark(DONE, self.mark_session.as_ref())).await
     }
 
     /// Gives up a failed run, and deletes its mark. The next caller does the work, as it does if
@@ -273,16 +280,16 @@ impl OnceRun {
         if let Some(mark_session) = self.mark_session {
             return mark_session.close().await;
         }
-        let is_ours = Compare::session(self.once.mark()).equals(self.session.id());
-        let txn = Txn::new().when_holds(&self.once.name, self.token).when(is_ours);
-        self.session.kv().txn(txn.then(Op::delete(self.once.mark()))).await.map(drop)
+        let is_ours = Compare::session(self.once.mark()).equals(self.lock.session().id());
+        let txn = Txn::new().when_holds(&self.once.name, self.lock.token()).when(is_ours);
+        self.lock.session().kv().txn(txn.then(Op::delete(self.once.mark()))).await.map(drop)
     }
 
     /// Builds the transaction that sets the mark to `state` if the lock is still held.
     fn set_mark(&self, state: &str, bound_to: Option<&Session>) -> Txn {
         let options = bound_to.into_iter().fold(PutOptions::new(), PutOptions::bind);
-        let put = Op::put_with(self.once.mark(), format!("{state} {}", self.owner), options);
-        Txn::new().when_holds(&self.once.name, self.token).then(put)
+        let put = Op::put_with(self.once.mark(), format!("{state} {}", self.lock.claim().session_owner), options);
+        Txn::new().when_holds(&self.once.name, self.lock.token()).then(put)
     }
 }
 

@@ -12,9 +12,7 @@ pub mod txn_syntax;
 use std::io::IsTerminal;
 use std::path::Path;
 
-use ringfence_client::{
-    DeleteOptions, DeleteResult, GetOptions, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
-};
+use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, PutOptions, PutResult, Txn, TxnResult};
 
 pub use self::common::bytes_of;
 use self::common::{no_key, odd_answer};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
 use ringfence_client::{Error, FinishedRun, Once, OnceRun, OnceTurn};
+use ringfence_proto::v1::job_outcome::Outcome;
 
 use crate::args::holding::HoldArgs;
 use crate::args::patterns::once::OnceArgs;
@@ -34,7 +35,10 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     // command may exit before this program has handled the signal that it received.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
-        Ok(Ok(exit::DONE)) if signals.interrupted() => Err(cut_short(&args)),
+        Ok(Ok(exit::DONE)) if signals.interrupted() => {
+            held.guard().set_outcome(Some(Outcome::Succeeded(false)));
+            Err(cut_short(&args))
+        }
         Ok(Ok(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
         Ok(Ok(code)) => Ok(code),
         Ok(Err(end)) => {
@@ -121,6 +125,7 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
     let name = escape(args.name.as_bytes());
     let failure = match finished {
         Ok(()) => {
+            held.guard().set_outcome(Some(Outcome::ExitCode(0)));
             // The success is recorded, so a failed release doesn't matter.
             let _ = held.give_up(context.output).await;
             return Ok(exit::DONE);

@@ -57,7 +57,7 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
     let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone())];
     let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise).await;
     registration.close().await;
-    Ok(match ended?.0 {
+    Ok(match ended?.ended {
         Ended::Exited(code) => code,
         Ended::Expiring => crate::output::exit::LOST,
     })
