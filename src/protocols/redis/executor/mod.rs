@@ -118,8 +118,7 @@ impl Executor {
                 let ((answer, answered), keys) = (oneshot::channel(), draft.changed.clone());
                 let (draft, has_clock) = (is_current.then_some(draft), freshness.has_clock);
                 let entry = Entry { tasks: tasks.to_vec(), draft, has_clock, give_up: give_up(), answer };
-                let caller = service.principal();
-                if let Some(turn) = self.turns.join(caller.name(), caller.address(), &keys, entry) {
+                if let Some(turn) = self.turns.join(service.principal().name(), &keys, entry) {
                     tokio::spawn(group::run(self.parts.clone(), service.clone(), turn));
                 }
                 let results = answered.await.map_err(|_| Failure::Close)?;

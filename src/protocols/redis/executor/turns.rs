@@ -1,14 +1,12 @@
 //! Makes a member's jobs write a key one *group* after another.
 //!
-//! A job joins the last group that waits for one of its keys, if that group has the same user and
-//! address. So a machine's clients of a busy lock share a transaction, and that transaction has one
-//! author.
+//! A job joins the last group that waits for one of its keys, if that group is its user's. So the
+//! clients of a busy lock share a transaction, instead of failing each other's.
 //!
 //! Invariant: a group waits only for older groups, so groups can't deadlock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
     sync::Arc,
 };
 
@@ -30,7 +28,6 @@ struct Queues<T> {
 
 struct Group<T> {
     user: String,
-    address: Option<IpAddr>,
     /// Empty once the group has begun.
     entries: Vec<T>,
     keys: Vec<Bytes>,
@@ -54,19 +51,17 @@ impl<T> Default for Turns<T> {
 
 impl<T> Turns<T> {
     /// Queues an entry. If that creates a group, the caller gets its turn and must run the group.
-    pub fn join(self: &Arc<Self>, user: &str, address: Option<IpAddr>, keys: &[Bytes], entry: T) -> Option<Turn<T>> {
+    pub fn join(self: &Arc<Self>, user: &str, keys: &[Bytes], entry: T) -> Option<Turn<T>> {
         let Queues { groups, last, created } = &mut *self.0.lock();
         let before: BTreeSet<u64> = keys.iter().filter_map(|key| last.get(key).copied()).collect();
-        let is_open = |group: &Group<T>| {
-            group.user == user && group.address == address && (1..ENTRIES_MAX).contains(&group.entries.len())
-        };
+        let is_open = |group: &Group<T>| group.user == user && (1..ENTRIES_MAX).contains(&group.entries.len());
         let id = before.last().copied().filter(|id| groups.get(id).is_some_and(is_open)).unwrap_or(*created);
         let mut turn = None;
         let group = groups.entry(id).or_insert_with(|| {
             let ((ends, ended), (entries, keys, after)) = (oneshot::channel(), Default::default());
             *created += 1;
             turn = Some(Turn { turns: self.clone(), id, _ends: ends });
-            Group { user: user.to_owned(), address, entries, keys, after, ended: ended.shared() }
+            Group { user: user.to_owned(), entries, keys, after, ended: ended.shared() }
         });
         group.entries.push(entry);
         group.after.extend(before.range(..id));
@@ -120,7 +115,7 @@ mod tests {
     fn waiters_of_one_user_share_a_turn_that_waits_for_all_their_keys() {
         let turns = Arc::new(Turns::default());
         let join = |user, keys: &'static str, entry| {
-            turns.join(user, None, &keys.split(' ').map(Bytes::from).collect::<Vec<_>>(), entry)
+            turns.join(user, &keys.split(' ').map(Bytes::from).collect::<Vec<_>>(), entry)
         };
         let entries = |turn: &Turn<u8>| turn.begin().now_or_never().unwrap().1;
         let (on_a, on_b) = (join("app", "a", 1).unwrap(), join("app", "b", 2).unwrap());
@@ -137,13 +132,5 @@ mod tests {
         assert_eq!(entries(&foreign), [5]);
         drop(foreign);
         assert!(turns.0.lock().last.is_empty());
-    }
-
-    #[test]
-    fn waiters_at_different_addresses_get_different_turns() {
-        let turns = Arc::new(Turns::default());
-        let join = |host: u8| turns.join("app", Some([10, 0, 0, host].into()), &[Bytes::from("a")], host);
-        let joined = [join(1), join(1), join(2)];
-        assert_eq!(joined.each_ref().map(Option::is_some), [true, false, true]);
     }
 }
