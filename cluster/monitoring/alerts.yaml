@@ -211,3 +211,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} watches of {{ $labels.instance }} don't keep up"}
+
+      # Each member knows the successes that it has seen, and a new one has seen none.
+      - alert: RingfenceJobOverdue
+        expr: |
+          time() - max by (job, name) (ringfence_job_last_success_timestamp_seconds)
+            > max by (job, name) (ringfence_job_overdue_after_seconds)
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The job {{ $labels.name }} hasn't succeeded in time"}
+
+      - alert: RingfenceLocksLost
+        expr: sum by (job, cause) (increase(ringfence_locks_lost_total[10m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Locks were lost within the last 10 minutes: {{ $labels.cause }}"}
+
+      # A member forgets its last backup when it restarts. A cluster gets a day for its first one.
+      - alert: RingfenceBackupMissing
+        expr: |
+          time() - max by (job) (max_over_time(ringfence_backup_timestamp_seconds[26h])) > 26 * 3600
+            and on (job) max by (job) (last_over_time(ringfence_backup_timestamp_seconds[1d] offset 26h))
+        labels: {severity: warning}
+        annotations: {summary: "The cluster has had no backup for 26 hours"}

@@ -312,3 +312,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, job: ringfence}
             exp_annotations: {summary: "The disk of a will be full within a day"}
+
+  - name: nightly stops succeeding, while only one member knows of report's successes
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_job_last_success_timestamp_seconds{job="ringfence", instance="a", name="nightly"}', values: "60x120"}
+      - {series: 'ringfence_job_last_success_timestamp_seconds{job="ringfence", instance="a", name="report"}', values: "0+60x120"}
+      - {series: 'ringfence_job_last_success_timestamp_seconds{job="ringfence", instance="b", name="report"}', values: "0x120"}
+      - {series: 'ringfence_job_overdue_after_seconds{job="ringfence", instance="a", name="nightly"}', values: "3600x120"}
+      - {series: 'ringfence_job_overdue_after_seconds{job="ringfence", instance="b", name="report"}', values: "3600x120"}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: RingfenceJobOverdue}
+      - eval_time: 70m
+        alertname: RingfenceJobOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, name: nightly}
+            exp_annotations: {summary: "The job nightly hasn't succeeded in time"}
+
+  - name: one lock expires
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_locks_lost_total{job="ringfence", instance="a", cause="expired"}', values: "0x5 1x30"}
+      - {series: 'ringfence_locks_lost_total{job="ringfence", instance="a", cause="forced"}', values: "3x35"}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: RingfenceLocksLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, cause: expired}
+            exp_annotations: {summary: "Locks were lost within the last 10 minutes: expired"}
+      - {eval_time: 20m, alertname: RingfenceLocksLost}

@@ -6,7 +6,7 @@
 //!
 //! The number of label values is bounded, since each value creates a time series that never goes
 //! away: [`Table`]s have a fixed number of rows. Names of locks, keys and principals are never
-//! labels.
+//! labels, unless the operator lists them.
 
 pub mod build_info;
 mod certificates;
@@ -73,6 +73,8 @@ pub static ZOOKEEPER_SESSIONS_LOST: Counter = Counter::new();
 pub static OUTAGES: Counter = Counter::new();
 /// Their total length.
 pub static OUTAGE_MS: Counter = Counter::new();
+/// When this member last sent a whole backup, in milliseconds since 1970.
+pub static BACKUP_WALL_MS: Gauge = Gauge::new();
 
 /// Spans that a collector accepted.
 pub static SPANS_SENT: Counter = Counter::new();
@@ -135,6 +137,8 @@ pub fn write(text: &mut Text) {
         OUTAGES.get(),
     );
     text.single("outage_seconds_total", "counter", "The length of those outages.", OUTAGE_MS.get() as f64 / 1000.0);
+    let help = "When this member last sent a whole backup, in seconds since 1970; 0 if it hasn't since its start.";
+    text.single("backup_timestamp_seconds", "gauge", help, BACKUP_WALL_MS.get() as f64 / 1000.0);
     certificates::write(text);
     let help = "Connections that were closed at once, because too many were open.";
     text.single("connections_refused_total", "counter", help, CONNECTIONS_REFUSED.get());

@@ -41,6 +41,11 @@ impl Gauge {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Sets the value, unless it is higher already.
+    pub fn raise_to(&self, value: u64) {
+        self.0.fetch_max(value, Ordering::Relaxed);
+    }
+
     /// Subtracts one.
     pub fn take_one(&self) {
         self.0.fetch_sub(1, Ordering::Relaxed);

@@ -20,7 +20,7 @@
 //! | [`reader`] | Waits until the replica is fresh enough for a read |
 //! | [`proposer`] | Carries a write from any member to the leader's log |
 //! | [`limits`] | Bounds time, queues and memory |
-//! | `telemetry` | Traces requests, logs slow ones, and counts each caller's load |
+//! | `telemetry` | Traces and logs requests, counts each caller's load, and times jobs' successes |
 //!
 //! **A write.** A protocol gives a command to [`Service::write`], and the proposer puts the command
 //! into a batch. A follower forwards the batch to the leader. The leader stamps the batch with the
@@ -56,6 +56,7 @@ pub mod watch;
 
 pub use access::audit::AuditLog;
 pub use access::issuer::JwtSettings;
+pub use calls::backups::BackupRecord;
 pub use calls::closing::Statement;
 pub use calls::fresh_clock::FreshClock;
 pub use calls::reply_room::ReplyRoom;
@@ -74,6 +75,7 @@ pub use remark::Remark;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 pub use telemetry::callers::{Meter, OpenWatch};
+pub use telemetry::jobs::{LastSuccesses, MonitoredJob};
 
 // Aliases for the modules' former names, which released programs import.
 pub use access::{audit, authorization, identity, issuer, quotas};

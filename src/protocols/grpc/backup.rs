@@ -13,7 +13,7 @@ use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{State, query::Stats};
 use ringfence_proto::v1::{ClusterBackupResponse, ResponseHeader};
 use ringfence_replica::{Stopping, tunable};
-use ringfence_service::proposer::wall_ms;
+use ringfence_service::{Service, proposer::wall_ms};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     time::timeout,
@@ -66,7 +66,8 @@ impl Backups {
 
     /// Starts a backup of this state. The header must have the state's revision. `stale` says that
     /// no leader confirmed the state.
-    pub fn begin(&self, place: Place, state: State, header: ResponseHeader, stale: bool) -> Chunks {
+    pub fn begin(&self, caller: &Service, place: Place, state: State, header: ResponseHeader, stale: bool) -> Chunks {
+        let record = caller.begin_backup("ringfence", header.revision, stale);
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
         let (failed, failure) = oneshot::channel();
         let (name, stopping) = (self.cluster_name.clone(), self.stopping.clone());
@@ -85,7 +86,12 @@ impl Backups {
         });
         // The error has its own channel, because the channel of chunks may be full.
         let farewell = stream::once(failure).filter_map(|failed| future::ready(failed.ok().map(Err)));
-        Box::pin(ReceiverStream::new(receiver).map(Ok).chain(farewell))
+        let chunks = ReceiverStream::new(receiver).inspect(move |response| {
+            if response.complete {
+                record.finish();
+            }
+        });
+        Box::pin(chunks.map(Ok).chain(farewell))
     }
 }
 

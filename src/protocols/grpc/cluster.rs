@@ -75,7 +75,7 @@ impl cluster_server::Cluster for Cluster {
     async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Chunks> {
         let place = self.backups.place()?;
         let (state, header) = self.service.whole_state().await.map_err(status)?;
-        Ok(Response::new(self.backups.begin(place, state, response_header(header), false)))
+        Ok(Response::new(self.backups.begin(&self.service, place, state, response_header(header), false)))
     }
 
     type StaleBackupStream = Chunks;
@@ -83,7 +83,7 @@ impl cluster_server::Cluster for Cluster {
     async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Chunks> {
         let place = self.backups.place()?;
         let (state, header) = self.service.applied_state().await.map_err(status)?;
-        Ok(Response::new(self.backups.begin(place, state, response_header(header), true)))
+        Ok(Response::new(self.backups.begin(&self.service, place, state, response_header(header), true)))
     }
 
     async fn status(&self, request: Request<v1::ClusterStatusRequest>) -> Reply<v1::ClusterStatusResponse> {

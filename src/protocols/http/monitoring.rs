@@ -52,9 +52,12 @@ async fn metrics(State(account): State<AccountSlot>) -> impl IntoResponse {
         None => Vec::new(),
     };
     let checks = account.get().and_then(|account| account.node.file_checks().remove(&id_of(&status)));
+    let mut jobs = Text::default();
+    account.get().filter(|_| status.caught_up()).inspect(|account| account.jobs.write(&mut jobs));
     let mut process = Text::of_full_names();
     ringfence_metrics::process::write(&mut process);
-    let all = [text(&status, &lags, &others), checks.map(checks_text).unwrap_or_default(), process.finish()];
+    let checks = checks.map(checks_text).unwrap_or_default();
+    let all = [text(&status, &lags, &others), checks, jobs.finish(), process.finish()];
     ([("content-type", "text/plain; version=0.0.4")], all.concat())
 }
 

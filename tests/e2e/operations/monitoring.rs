@@ -167,7 +167,7 @@ fn documented() -> BTreeSet<String> {
 
 /// Starts a cluster and runs some load of every kind. Returns the cluster and the leader's metrics.
 async fn busy() -> (TestCluster, String) {
-    let cluster = TestCluster::of(TestCluster::steady(3).http().tls()).await;
+    let cluster = TestCluster::of(TestCluster::steady(3).http().tls().setting("monitored_jobs", "nightly")).await;
     let leader = cluster.leader().await;
     let mut raw = cluster.raw(leader);
     let (session, other) = (raw.open(10_000).await.unwrap(), raw.open(10_000).await.unwrap());
@@ -240,8 +240,9 @@ fn the_manual_says_what_to_do_about_each_alert() {
 
 #[test]
 fn the_alerts_fire_when_they_should() {
-    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/monitoring/alerts_test.yaml");
-    match Command::new("promtool").args(["test", "rules", tests]).output() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/monitoring");
+    let arguments = ["test", "rules", "alerts_test.yaml", "alerts_days_test.yaml"];
+    match Command::new("promtool").current_dir(folder).args(arguments).output() {
         Ok(output) => assert!(output.status.success(), "{output:?}"),
         Err(error) => ringfence_harness::skip(&format!("needs Prometheus' promtool: {error}")),
     }

@@ -1,6 +1,7 @@
 //! The calls that one caller can make, and the steps of a read and a write.
 
 pub(crate) mod attached;
+pub(crate) mod backups;
 pub(crate) mod closing;
 pub(crate) mod fresh_clock;
 pub mod large;

@@ -19,7 +19,7 @@ use super::{
     exposure::Exposure,
     readiness::{NotReady, Readiness},
 };
-use crate::{access::quotas::Bounds, limits::state_bound::StateBound};
+use crate::{access::quotas::Bounds, limits::state_bound::StateBound, telemetry::jobs::LastSuccesses};
 
 /// Everything that a member's status is built from. Clones describe the same member.
 #[derive(Clone)]
@@ -32,6 +32,7 @@ pub struct Account {
     pub bounds: Bounds,
     pub clocks: Clocks,
     pub exposure: Exposure,
+    pub jobs: LastSuccesses,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
     /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.

@@ -1,5 +1,6 @@
-//! Reports where a request's time went.
+//! Reports where a request's time went, who calls, and when jobs last succeeded.
 
 pub(crate) mod callers;
+pub(crate) mod jobs;
 pub(crate) mod slow;
 pub mod trace;

@@ -72,6 +72,7 @@ impl Snapshots {
         // Use a blocking thread, because this sorts all keys.
         let snapshot =
             blocking(|| backup_etcd::Snapshot::new(state, origin)).await.flatten().map_err(|error| broken(&error))?;
+        let record = service.begin_backup("etcd", head.revision, stale);
         let stopping = service.stopping();
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
         let (failed, failure) = oneshot::channel();
@@ -89,7 +90,13 @@ impl Snapshots {
             }
         });
         let chunks = stream::unfold(receiver, |mut receiver| async { Some((Ok(receiver.recv().await?), receiver)) });
-        let last_error = failure.into_stream().filter_map(|failed| future::ready(failed.ok().map(Err)));
+        let last_error = failure.into_stream().filter_map(move |failed| {
+            let error = failed.ok();
+            if error.is_none() {
+                record.finish();
+            }
+            future::ready(error.map(Err))
+        });
         Ok(chunks.chain(last_error).boxed())
     }
 }

@@ -158,6 +158,11 @@ pub const KEYS: &[Key] = &[
     key("bytes_each", "BYTES", "Maximum size of the keys and values in the ranges that a user may write"),
     key("audit_log", "FILE|stderr", "Where to write the audit trail, one JSON object per line; off by default"),
     key(
+        "monitored_jobs",
+        "NAME=TIME,…",
+        "Jobs whose last success is a metric, each with the age at which it is overdue",
+    ),
+    key(
         "slow_request_ms",
         "MS",
         "Log reads and writes that take longer than this, with a breakdown of their time; 0 turns it off",

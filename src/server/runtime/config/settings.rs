@@ -73,6 +73,8 @@ pub struct Settings {
     pub most_each: Most,
     /// Where the audit trail is written. Ignored in simulation.
     pub audit_log: Option<AuditLog>,
+    /// The jobs whose last success is a metric.
+    pub monitored_jobs: Vec<ringfence_service::MonitoredJob>,
     /// Writes and reads that take longer than this are logged. 0 turns that logging off. Ignored in
     /// simulation.
     pub slow_request_ms: u64,
@@ -126,6 +128,7 @@ impl Settings {
             state_bytes_max: None,
             most_each: Most::default(),
             audit_log: None,
+            monitored_jobs: Vec::new(),
             slow_request_ms: SLOW_REQUEST_MS,
             otlp_endpoint: None,
             traces_per_second: 0,
@@ -218,6 +221,7 @@ impl Settings {
         settings.state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
         settings.most_each = reader.most_each();
         settings.audit_log = reader.audit_log();
+        settings.monitored_jobs = reader.monitored_jobs().unwrap_or_default();
         settings.slow_request_ms =
             reader.number("slow_request_ms", 0..=3_600_000, " of milliseconds").unwrap_or(settings.slow_request_ms);
         settings.otlp_endpoint = reader.otlp_endpoint();

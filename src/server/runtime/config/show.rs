@@ -70,6 +70,11 @@ impl Settings {
             };
             lines.push(("audit_log", quoted(&place)));
         }
+        if !self.monitored_jobs.is_empty() {
+            let jobs =
+                self.monitored_jobs.iter().map(|job| format!("{}={}s", job.name, job.overdue_after.as_secs_f64()));
+            lines.push(("monitored_jobs", quoted(&jobs.collect::<Vec<_>>().join(", "))));
+        }
         if let Some(endpoint) = &self.otlp_endpoint {
             lines.push(("otlp_endpoint", quoted(endpoint)));
         }

@@ -279,7 +279,8 @@ impl Server {
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
-        let keeper = history::Keeper::open(&history, settings.node.id, settings.data_dir().cloned());
+        let jobs = ringfence_service::LastSuccesses::of(&settings.monitored_jobs);
+        let keeper = history::Keeper::open(&history, settings.node.id, settings.data_dir().cloned(), &jobs);
         let forwarded = Forwarded {
             proposer: proposer.clone(),
             reader: reader.clone(),
@@ -301,6 +302,7 @@ impl Server {
             bound,
             bounds: bounds.clone(),
             clocks: Default::default(),
+            jobs,
             exposure: settings.exposure(),
             started,
             redis_addresses: redis_port::addresses(&settings),

@@ -1,5 +1,7 @@
 //! The contents of one line of the audit trail.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use ringfence_core::{Revision, SessionId, Token};
 
@@ -16,6 +18,8 @@ pub struct Event {
     /// The user that caused the event. Empty for an anonymous caller, and `None` if no caller
     /// caused the event.
     pub principal: Option<String>,
+    /// The address from which the caller connected.
+    pub address: Option<IpAddr>,
     /// The user who ended a claim of another user.
     pub by: Option<String>,
     /// The caller used the machine token.

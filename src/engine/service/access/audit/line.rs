@@ -16,11 +16,12 @@ pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     let name = lock.and_then(|name| std::str::from_utf8(name).ok());
     let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(event.wall_ms));
     // Never rename a field, because operators' tools parse these lines.
-    let fields: [(_, Value); 16] = [
+    let fields: [(_, Value); 17] = [
         ("time", time.to_string().into()),
         ("member", member.into()),
         ("event", event.event.into()),
         ("principal", event.principal.as_deref().into()),
+        ("address", event.address.map(|address| address.to_string()).into()),
         ("by", event.by.as_deref().into()),
         ("machine", event.machine.then_some(true).into()),
         ("trace", event.trace.map(|trace| trace.id()).into()),

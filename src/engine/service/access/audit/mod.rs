@@ -1,8 +1,8 @@
 //! The audit trail: one line for each action that an operator may have to trace later.
 //!
 //! Events have two sources. [`claims`] follows the applied log, and records what happened to locks.
-//! [`requests`] records two kinds of requests to this member: those that change members, users,
-//! roles or settings, and those that are refused. Each such event names the caller and the trace.
+//! [`requests`] records requests to this member: backups, those that change members, users, roles
+//! or settings, and those that are refused. Each such event names the caller and the trace.
 //!
 //! Both sources put an [`Event`] into a bounded queue, and one thread writes the lines. So no
 //! request waits for the disk. If the queue is full, events are dropped, and the trail says how

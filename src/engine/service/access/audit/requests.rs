@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use ringfence_consensus::{Admin, AdminDone, AdminError};
-use ringfence_core::{Command, Refusal, Reply, Request, access::AccessChange};
+use ringfence_core::{Command, Refusal, Reply, Request, Revision, access::AccessChange};
 use ringfence_replica::blocking;
 
 use super::{Event, Trail};
@@ -83,6 +83,20 @@ impl Audit {
         }
     }
 
+    /// Records the start or the end of a backup.
+    pub fn record_backup(
+        &self,
+        caller: &Principal,
+        event: &'static str,
+        format: &str,
+        revision: Revision,
+        stale: bool,
+    ) {
+        let Some(trail) = &self.0 else { return };
+        let (what, why) = (Some(format.to_owned()), stale.then_some("stale"));
+        trail.record(by(caller, Event { event, revision: Some(revision), what, why, ..Event::default() }));
+    }
+
     /// Records a membership change that was or may have been applied.
     pub fn record_admin(&self, principal: &Principal, admin: &Admin, done: &Result<AdminDone, AdminError>) {
         let unsure = matches!(done, Err(AdminError::Unknown(_)));
@@ -95,7 +109,8 @@ impl Audit {
 /// Adds the caller and the time to an event.
 fn by(caller: &Principal, event: Event) -> Event {
     let principal = Some(caller.name().to_owned());
-    Event { wall_ms: wall_ms(), principal, machine: caller.has_the_machine(), trace: caller.trace(), ..event }
+    let machine = caller.has_the_machine();
+    Event { wall_ms: wall_ms(), principal, address: caller.address(), machine, trace: caller.trace(), ..event }
 }
 
 fn of_admin(admin: &Admin) -> Event {

@@ -14,7 +14,10 @@ use super::{
     outcomes::{Job, job_of},
     record,
 };
-use crate::ended::{Ending, Hold};
+use crate::{
+    ended::{Ending, Hold},
+    telemetry::jobs::LastSuccesses,
+};
 
 /// Maximum losses of one cause that are kept from one minute, so that a single dead client can't
 /// push out all earlier ones. The rest of that minute's become an overflow.
@@ -32,6 +35,7 @@ pub struct Intake {
     pub member: u64,
     /// Earlier entries are replayed: a former process has logged and counted their losses.
     pub started_wall_ms: u64,
+    pub jobs: LastSuccesses,
     records: LockRecords,
     /// The entries since the last snapshot that was installed.
     seen: Option<Stretch>,
@@ -144,6 +148,9 @@ impl Intake {
 
     /// A full minute still keeps one outcome of each job, so that a busy job hides no other.
     fn keep_outcome(&mut self, hold: &Hold<&[u8]>, is_success: bool) {
+        if is_success {
+            self.jobs.note(hold.name, hold.ended_wall_ms);
+        }
         let Minute { outcomes, late_jobs, .. } = &mut self.minute;
         let number = &mut outcomes[usize::from(is_success)];
         *number += 1;

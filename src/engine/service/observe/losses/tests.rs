@@ -33,7 +33,7 @@ impl Member {
     fn start(directory: Option<&Path>, instance: u64) -> Self {
         let replica = Replica::new();
         let history = History::follow(&replica);
-        let keeper = Keeper::open(&history, 1, directory.map(Path::to_owned));
+        let keeper = Keeper::open(&history, 1, directory.map(Path::to_owned), &Default::default());
         let member = Self { replica, history, keeper };
         member.apply(1, [Command::SetInstance { instance }]);
         member

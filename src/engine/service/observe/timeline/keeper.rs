@@ -16,9 +16,12 @@ use ringfence_replica::{Stopping, blocking};
 use tokio::time::{sleep, timeout};
 
 use super::store::History;
-use crate::observe::losses::{
-    file::{self, Writer},
-    record,
+use crate::{
+    observe::losses::{
+        file::{self, Writer},
+        record,
+    },
+    telemetry::jobs::LastSuccesses,
 };
 
 const EVERY: Duration = Duration::from_millis(500);
@@ -40,10 +43,11 @@ pub struct Keeper {
 
 impl Keeper {
     /// Reads the stored history of this member. Call it before any entry is applied.
-    pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>) -> Arc<Self> {
+    pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>, jobs: &LastSuccesses) -> Arc<Self> {
         for holds in [&history.holds, &history.nodes] {
             holds.losses(|intake| {
                 intake.member = member;
+                intake.jobs = jobs.clone();
                 intake.started_wall_ms = history.started_wall_ms;
             });
         }

@@ -11,6 +11,7 @@ use tracing_subscriber::filter::Targets;
 
 mod browsers;
 mod data_dir;
+mod jobs;
 
 use ringfence_consensus::Member;
 use ringfence_input::address;
