@@ -8,6 +8,7 @@ import { browser, faults, page } from "./browser.js";
 import { theBusiestCallerShowsWithItsPrefix } from "./callers.js";
 import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
+import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { onlyARenewalShowsThatAHolderLives } from "./leases.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
@@ -54,6 +55,8 @@ const TESTS = [
   aFailedSaveBringsTheTextBack,
   aReasonNeedsMoreThanSpaces,
   joinersShowOnlyOutsideWordsAndEmoji,
+  theHistoryShowsEachAttemptOfAJob,
+  theFinderLeadsToALostLockAndADeletedKey,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,

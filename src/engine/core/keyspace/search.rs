@@ -2,9 +2,9 @@
 
 use std::iter;
 
-use super::Keyspace;
 use super::history::Unreadable;
 use super::span::Interval;
+use super::{Keyspace, PackedVersion, PastVersion};
 use crate::command::{Revision, Span};
 use crate::outcome::Change;
 use crate::query::RevisionsAnswer;
@@ -50,6 +50,18 @@ impl Keyspace {
             iter::once(None).chain(newest_first.take_while(move |at| *at >= from).map(Some))
         });
         live.chain(past)
+    }
+
+    /// Visits the deleted keys of an interval whose deletions are still in the history, each with
+    /// its tombstone. Leaves out claims.
+    pub fn deleted(&self, interval: &Interval) -> impl Iterator<Item = &PackedVersion> + use<'_> {
+        let keys = (!interval.is_empty()).then(|| self.history.keys_in(interval)).into_iter().flatten();
+        keys.filter_map(|versions| {
+            let mut newest_first = versions.iter().rev();
+            let tombstone = newest_first.next()?.tombstone()?;
+            let was_claim = newest_first.next().is_some_and(PastVersion::is_claim);
+            (!was_claim && self.get(tombstone.key()).is_none()).then_some(tombstone)
+        })
     }
 
     /// Returns the events of one revision for the keys of `span`.

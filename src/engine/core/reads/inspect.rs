@@ -92,6 +92,12 @@ impl State {
         self.keyspace.scan(&Interval::from(keys)).map(PackedVersion::fields)
     }
 
+    /// Iterates over the deletions of these keys that no compaction has removed, and that no later
+    /// write has undone. Leaves out claims.
+    pub fn deleted_keys_in(&self, keys: &Span) -> impl Iterator<Item = KeyVersion<&[u8]>> + use<'_> {
+        self.keyspace.deleted(&Interval::from(keys)).map(PackedVersion::fields)
+    }
+
     /// Finds a live key.
     pub fn key_ref(&self, key: &[u8]) -> Option<KeyVersion<&[u8]>> {
         self.keyspace.get(key).map(PackedVersion::fields)

@@ -14,7 +14,7 @@ use ringfence_core::{
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
     tree::NodeCount,
 };
-use ringfence_proto::v1::Period;
+use ringfence_proto::v1::{Period, RecordedHold};
 
 pub use super::keyset::KeySet;
 use super::timeline::{ElectionNames, History, HoldsSnapshot, Load, LockHistory, Roster};
@@ -201,6 +201,19 @@ impl Visible {
     /// Visits the keys in a span in order, claims included.
     pub fn keys(&self, keys: &Span) -> impl Iterator<Item = KeyVersion<&[u8]>> + use<'_> {
         self.may.read.within(keys).flat_map(|keys| self.state.keys_in(&keys))
+    }
+
+    /// Visits the deleted keys that still have a history, in order.
+    pub fn deleted_keys(&self) -> impl Iterator<Item = KeyVersion<&[u8]>> {
+        self.may.read.spans().flat_map(|keys| self.state.deleted_keys_in(&keys))
+    }
+
+    /// Finds up to `limit` locks that nobody holds now, and returns the last hold of each, newest
+    /// first. It asks no other member.
+    pub fn past_locks(&self, matches: impl Fn(&[u8]) -> bool, limit: usize) -> Vec<RecordedHold> {
+        let is_free = |name: &[u8]| self.state.queues_in(&Span::Key(Bytes::copy_from_slice(name))).next().is_none();
+        let is_wanted = |name: &[u8]| matches(name) && self.may.see.contains(name) && is_free(name);
+        self.history.last_holds(&self.holds, &is_wanted, limit)
     }
 
     /// Counts the keys that aren't claims.

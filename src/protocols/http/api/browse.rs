@@ -17,7 +17,8 @@ use super::{
 };
 use crate::browse::{
     events::RecentEvents,
-    keys::{self, KeyRow, Level, Listing},
+    holds::{PastHold, PastHolds},
+    keys::{self, DeletedKey, KeyRow, Level, Listing},
     lock::{LockDetails, LockRow},
     locks::{self, FoundLocks, HostRow, LockSearch, Only, Sort},
     search::{Needle, Search},
@@ -29,7 +30,7 @@ const LAST_DEFAULT: Duration = Duration::from_secs(6 * 3600);
 const EACH_DEFAULT: u64 = 5;
 /// A lock's page shows its last 100 holds, and as many earlier losses.
 const HOLDS_MAX: u32 = 200;
-/// The events include this many lost holds. `ringfence lock history` lists the earlier ones.
+/// The events and the history reach this many holds back. `ringfence lock history` goes further.
 const LOSSES_MAX: usize = 2000;
 
 const QUERY: Param = Param::new("q", "Text to find anywhere, in any case.", Kind::ShortText(256));
@@ -47,6 +48,8 @@ const REVERSE: Param = Param::new("reverse", "Reverses the order.", Kind::Flag);
 const NAME: Param = Param::new("name", "The lock's name.", Kind::LockName).needed();
 const AFTER: Param = Param::new("after", "The last key or folder of the previous page.", Kind::Text);
 const CLAIMS: Param = Param::new("claims", "Includes the claims of locks.", Kind::Flag);
+const FAILED: Param = Param::new("failed", "Only holds that failed or were lost.", Kind::Flag);
+const HOLDS_OFFSET: Param = Param::new("offset", "Holds to skip.", Kind::Number(0, LOSSES_MAX as u64));
 const EACH: Param = Param::new("limit", "Results of each kind, 5 unless given.", Kind::Number(1, 50));
 const LAST: Param = Param::new("last", "The time to cover, 6h unless given. Members keep 24h.", Kind::Time);
 
@@ -57,6 +60,9 @@ pub const ROUTES: &[Route] = &[
     Route::new(Method::GET, "/v1/browse/lock", Gives::json::<LockDetails>(), |ask| Box::pin(show_lock(ask)))
         .about("A lock's holders, queue and history.")
         .params(&[&NAME, &LIMIT]),
+    Route::new(Method::GET, "/v1/browse/history", Gives::json::<PastHolds>(), |ask| Box::pin(list_holds(ask)))
+        .about("The ended holds of many locks, with their jobs' outcomes.")
+        .params(&[&PREFIX, &FAILED, &HOLDS_OFFSET, &LIMIT]),
     Route::new(Method::GET, "/v1/browse/sessions", Gives::json::<FoundSessions>(), |ask| Box::pin(find_sessions(ask)))
         .about("Searches sessions by description and id.")
         .params(&[&QUERY, &HOST, &SESSION, &OFFSET, &LIMIT]),
@@ -64,7 +70,7 @@ pub const ROUTES: &[Route] = &[
         .about("One level of keys: folders with counts, and keys with previews.")
         .params(&[&PREFIX, &CLAIMS, &AFTER, &LIMIT]),
     Route::new(Method::GET, "/v1/search", Gives::json::<SearchResults>(), |ask| Box::pin(find_all(ask)))
-        .about("Finds a few hosts, locks, keys and sessions.")
+        .about("Finds a few hosts, locks, keys and sessions, also locks and keys that are gone.")
         .params(&[&QUERY, &EACH]),
     Route::new(Method::GET, "/v1/timeline", Gives::json::<Timeline>(), |ask| Box::pin(timeline(ask)))
         .about("The load, the members' states and the changes of leader.")
@@ -78,7 +84,10 @@ pub const ROUTES: &[Route] = &[
 struct SearchResults {
     hosts: Vec<HostRow>,
     locks: Vec<LockRow>,
+    /// The last holds of locks that nobody holds now.
+    past_locks: Vec<PastHold>,
     keys: Vec<KeyRow>,
+    deleted_keys: Vec<DeletedKey>,
     sessions: Vec<SessionRow>,
 }
 
@@ -119,6 +128,19 @@ async fn show_lock(ask: Ask) -> Answer {
     ask.found(&details.with_history(&lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?))
 }
 
+async fn list_holds(ask: Ask) -> Answer {
+    let offset = ask.params.number(&HOLDS_OFFSET).unwrap_or(0) as usize;
+    let wanted = LockHistoryRequest {
+        name: ask.params.text(&PREFIX).unwrap_or_default(),
+        prefix: true,
+        failed: ask.params.flag(&FAILED),
+        limit: (offset + ask.limit()) as u32,
+        ..LockHistoryRequest::default()
+    };
+    ask.service.count_request()?;
+    ask.found(&PastHolds::of(&lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?, offset))
+}
+
 async fn find_sessions(ask: Ask) -> Answer {
     let search = search(&ask);
     let reused = ask.frontend.sessions.clone();
@@ -143,6 +165,12 @@ async fn find_all(ask: Ask) -> Answer {
     let results = ask.service.browse(move |visible| SearchResults {
         hosts: locks::hosts(visible, &search.needle, search.limit),
         keys: keys::find(visible, &search.needle, search.limit),
+        deleted_keys: keys::find_deleted(visible, &search.needle, search.limit),
+        past_locks: visible
+            .past_locks(|name| search.needle.is_in(name), search.limit)
+            .iter()
+            .map(PastHold::from)
+            .collect(),
         sessions: sessions::find(visible, &search, &frontend.sessions).sessions,
         locks: LockSearch { search, ..LockSearch::default() }.run(visible, &frontend.locks).locks,
     });

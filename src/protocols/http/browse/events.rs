@@ -13,7 +13,7 @@ use ringfence_service::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::lock::unless_empty;
+use super::holds::unless_empty;
 use crate::shapes::Name;
 
 /// One page of events, newest first.

@@ -119,6 +119,19 @@ impl Level {
     }
 }
 
+/// A deleted key that still has a history.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct DeletedKey {
+    #[serde(flatten)]
+    key: KeyName,
+    deleted_wall_ms: u64,
+}
+
+pub fn find_deleted(visible: &Visible, needle: &Needle, limit: usize) -> Vec<DeletedKey> {
+    let found = visible.deleted_keys().filter(|deletion| needle.is_in(deletion.key)).take(limit);
+    found.map(|deletion| DeletedKey { key: deletion.key.into(), deleted_wall_ms: deletion.wall_ms }).collect()
+}
+
 /// Finds keys by name, leaving out claims.
 pub fn find(visible: &Visible, needle: &Needle, limit: usize) -> Vec<KeyRow> {
     let all = visible.keys(&Span::From(Bytes::new()));

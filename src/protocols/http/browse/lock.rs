@@ -8,14 +8,13 @@ use ringfence_proto::v1::{LockHistoryResponse, LockKey, RecordedHold};
 use ringfence_service::{
     ServiceError,
     history::Hold,
-    lock_history::is_node,
     lock_keys,
     visible::{Bond, Visible},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{client::Client, search::preview, timeline::Outage};
+use super::{client::Client, holds::PastHold, search::preview, timeline::Outage};
 use crate::shapes::{KeyName, Name, mode_name};
 
 /// How many bytes of a claim's value are shown and searched.
@@ -166,29 +165,6 @@ struct Lease {
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-struct PastHold {
-    #[serde(flatten)]
-    client: Client,
-    token: u64,
-    claimed_wall_ms: u64,
-    from_wall_ms: u64,
-    to_wall_ms: u64,
-    /// How the hold ended: `released`, `forced`, `expired`, `gave_up`, or `closed` (its session).
-    ended: String,
-    /// Whether the holder lost the lock, instead of releasing it.
-    lost: bool,
-    /// The holder in words, with its value.
-    holder: String,
-    /// The ZooKeeper node; null for a claim.
-    node: Option<KeyName>,
-    /// The end in words.
-    explanation: String,
-    /// The user who ended the hold, unless the holder released it.
-    by: Option<String>,
-    reason: Option<String>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
 struct PastWait {
     claimed_wall_ms: u64,
     to_wall_ms: u64,
@@ -224,7 +200,7 @@ impl LockDetails {
         let is_past = |hold: &&RecordedHold| self.holders.iter().all(|holder| holder.claim.token != hold.token);
         Self {
             history_since_wall_ms: ended.all_since_wall_ms,
-            history: ended.holds.iter().filter(is_past).map(past_hold).collect(),
+            history: ended.holds.iter().filter(is_past).map(PastHold::from).collect(),
             outages: ended.outages.iter().map(Outage::from).collect(),
             ..self
         }
@@ -235,26 +211,4 @@ fn lease(visible: &Visible, id: SessionId) -> Option<Lease> {
     let session = visible.session(id)?;
     let locks = visible.bonds(session).filter(|bond| matches!(bond, Bond::Holds(_))).count();
     Some(Lease { ttl_ms: session.ttl_ms, renewed_ms_ago: visible.renewed_ms_ago(session), locks })
-}
-
-fn past_hold(hold: &RecordedHold) -> PastHold {
-    let is_release = matches!(hold.ended.as_str(), "released" | "deleted");
-    PastHold {
-        client: Client::new(SessionId(hold.session_id), &hold.session_owner),
-        token: hold.token,
-        claimed_wall_ms: hold.claimed_wall_ms,
-        from_wall_ms: hold.granted_wall_ms,
-        to_wall_ms: hold.ended_wall_ms,
-        ended: if is_release { "released" } else { &hold.ended }.to_owned(),
-        lost: hold.lost,
-        holder: hold.holder.clone(),
-        node: is_node(hold).then(|| hold.name[..].into()),
-        explanation: hold.explanation.clone(),
-        by: unless_empty(&hold.by).filter(|_| hold.lost || !is_release),
-        reason: unless_empty(&hold.reason),
-    }
-}
-
-pub fn unless_empty(text: &str) -> Option<String> {
-    (!text.is_empty()).then(|| text.to_owned())
 }

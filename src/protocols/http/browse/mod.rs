@@ -5,6 +5,7 @@
 
 pub mod client;
 pub mod events;
+pub mod holds;
 pub mod keys;
 pub mod lock;
 pub mod locks;

@@ -39,6 +39,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "pages/cluster-links.js",
     "pages/cluster.js",
     "pages/events.js",
+    "pages/history.js",
     "pages/key-actions.js",
     "pages/key-lifetime.js",
     "pages/key-writes.js",

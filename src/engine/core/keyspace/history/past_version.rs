@@ -63,6 +63,15 @@ impl PastVersion {
         self.0.is_deleted()
     }
 
+    /// Returns the version if it is a tombstone. Those are never spilled.
+    pub fn tombstone(&self) -> Option<&PackedVersion> {
+        self.is_deleted().then_some(&self.0)
+    }
+
+    pub fn is_claim(&self) -> bool {
+        self.0.is_claim()
+    }
+
     pub fn author(&self) -> Option<AuthorId> {
         self.0.author()
     }

@@ -109,12 +109,12 @@ impl Archive {
     }
 
     /// Returns the lost holds' two shelves, and then those of the outcomes.
-    fn shelves(&self) -> [&BTreeMap<Key, Box<RecordedHold>>; 4] {
+    pub fn shelves(&self) -> [&BTreeMap<Key, Box<RecordedHold>>; 4] {
         [&self.expired.holds, &self.others.holds, &self.failures.holds, &self.successes.holds]
     }
 
     /// Visits all holds, in no order.
-    pub fn holds(&self) -> impl Iterator<Item = &RecordedHold> {
+    fn holds(&self) -> impl Iterator<Item = &RecordedHold> {
         self.shelves().into_iter().flat_map(BTreeMap::values).map(Box::as_ref)
     }
 

@@ -1,5 +1,6 @@
 //! Holds all parts of the history, and exchanges reports with other members.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::{
     Arc, Weak,
@@ -109,6 +110,31 @@ impl History {
         LockRecords { nodes: Some(Box::new(self.find_nodes(&search))), ..found }
     }
 
+    /// Returns the last hold of up to `limit` wanted locks, newest first. Call it on a blocking
+    /// thread.
+    pub(crate) fn last_holds(
+        &self,
+        recent: &HoldsSnapshot,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+        limit: usize,
+    ) -> Vec<RecordedHold> {
+        let in_memory = recent.newest_first().filter(|hold| hold.granted_wall_ms.is_some() && is_wanted(hold.name));
+        let mut found =
+            first_of_each_lock(in_memory, |hold| hold.name, limit).iter().map(record::of).collect::<Vec<_>>();
+        for shelf in self.settled().archive.shelves() {
+            let kept = shelf.values().rev().filter(|hold| hold.granted_wall_ms > 0 && is_wanted(&hold.name));
+            found.extend(
+                first_of_each_lock(kept, |hold| &hold.name[..], limit).into_iter().map(|hold| (**hold).clone()),
+            );
+        }
+        found.sort_by_key(|hold| Reverse(record::key(hold)));
+        let mut last: Vec<_> =
+            first_of_each_lock(found.iter(), |hold| &hold.name[..], limit).into_iter().cloned().collect();
+        let outages = self.outages.lock();
+        last.iter_mut().for_each(|hold| record::explain(hold, &outages));
+        last
+    }
+
     fn find_nodes(&self, search: &Search<'_>) -> LockRecords {
         let mut found = self.incidents.lock().nodes.find(search);
         if search.node.is_some() {
@@ -192,4 +218,9 @@ fn newest_below(snapshot: &HoldsSnapshot, search: &Search<'_>) -> Vec<RecordedHo
         found.extend(Some(record::of(&hold)).filter(|hold| search.wants(hold)));
     }
     found
+}
+
+fn first_of_each_lock<'a, H>(holds: impl Iterator<Item = H>, name: impl Fn(&H) -> &'a [u8], limit: usize) -> Vec<H> {
+    let mut seen = BTreeSet::new();
+    holds.filter(|hold| seen.insert(name(hold))).take(limit).collect()
 }

@@ -33,6 +33,7 @@ type Hold = Who & {
   holder?: string;
   node?: Keyed | null;
   lost?: boolean;
+  outcome?: "succeeded" | "failed" | null;
   explanation?: string;
   by?: string | null;
   reason?: string | null;
@@ -70,7 +71,19 @@ type SessionList = { sessions: Session[]; total: number; found: number; hosts: H
 
 type KeyFacts = Keyed & { version: number; mod_revision: number; modified_wall_ms: number; claim: boolean };
 type KeyRow = KeyFacts & { preview: string | null; bytes: number; remaining_ms: number | null };
-type Key = KeyFacts & { value?: string; value_base64?: string; session: string | null; deleted?: boolean };
+type Author = {
+  cause: "client" | "session_expiry" | "key_expiry" | "cleanup";
+  user: string | null;
+  address: string | null;
+  machine_token: boolean;
+};
+type Key = KeyFacts & {
+  value?: string;
+  value_base64?: string;
+  session: string | null;
+  deleted?: boolean;
+  author?: Author | null;
+};
 type KeyHistory = { versions: Key[]; more: boolean };
 type Folder = { prefix?: string; prefix_base64?: string; keys: number; more: boolean; modified_wall_ms: number | null };
 type KeyList = { folders: Folder[]; keys: KeyRow[]; next: string | null; revision: number };
@@ -79,6 +92,8 @@ type Matches = {
   locks: LockRow[];
   keys: KeyRow[];
   sessions: Session[];
+  past_locks: (Hold & Named)[];
+  deleted_keys: (Keyed & { deleted_wall_ms: number })[];
 };
 
 type MemberState = "leads" | "up" | "stopped" | "down";

@@ -1,4 +1,4 @@
-// One key: its value with the changed lines marked, and its versions.
+// One key: its value with the changed lines marked, and its versions with their authors.
 
 import { html } from "../lit/lit-html.js";
 import { number, shown } from "../core/format.js";
@@ -67,6 +67,17 @@ function value(key, before) {
     </div>`;
 }
 
+/** @param {Author} author */
+function authorInWords({ cause, user, address, machine_token }) {
+  const who = user ? shown(user) : machine_token ? "the machine token" : "an anonymous client";
+  return {
+    client: `by ${who}${address ? ` from ${address}` : ""}`,
+    session_expiry: "its session expired",
+    key_expiry: "the key expired",
+    cleanup: "by the cluster's cleanup",
+  }[cause];
+}
+
 /**
  * @param {Key[]} versions @param {Key | undefined} chosen
  * @param {Key | undefined} replaceable The newest version, if the user may write the key.
@@ -78,9 +89,9 @@ function versionList(versions, chosen, replaceable, place) {
     const index = versions.indexOf(key);
     const encoded = { ...place.encoded, revision: index ? String(key.mod_revision) : "" };
     return html`<a href=${href({ ...place, encoded })}
-      ><span class="dot ${index ? "open" : "now"}"></span> <strong>${key.deleted ? "" : number(key.version)}</strong>
-      <span class="quiet">${change(key, versions[index + 1])}</span></a
-    >`;
+        ><span class="dot ${index ? "open" : "now"}"></span> <strong>${key.deleted ? "" : number(key.version)}</strong>
+        <span class="quiet">${change(key, versions[index + 1])}</span></a
+      >${key.author && html`<p><small>${authorInWords(key.author)}</small></p>`}`;
   };
   /** @param {Key} key */
   const written = (key) => [
@@ -96,7 +107,7 @@ function versionList(versions, chosen, replaceable, place) {
     key: (key) => key.mod_revision,
     selected: chosen === versions[0] ? undefined : chosen?.mod_revision,
     columns: [
-      { head: "Version", cell: summary },
+      { head: "Version", kind: "wrap", cell: summary },
       { head: "Written", kind: "figure quiet", width: 116, cell: written },
     ],
   });

@@ -16,8 +16,8 @@ import {
   beside,
   fact,
   heading,
-  holder,
   holderLink,
+  holderProcess,
   link,
   moment,
   path,
@@ -26,6 +26,7 @@ import {
   since,
   whereabouts,
 } from "../ui/text.js";
+import { explained } from "./history.js";
 import { release, removeFromQueue } from "./lock-actions.js";
 import { lockChart } from "./lock-chart.js";
 import { lockKeys } from "./lock-keys.js";
@@ -170,9 +171,10 @@ const queue = (lock, rows) =>
   });
 
 /** @param {Hold} hold */
-function ending({ ended, lost, explanation, by, reason }) {
+function ending(hold) {
+  const { ended, by, reason } = hold;
   if (!ended) return html`<b class="accent">holds it</b>`;
-  if (ended !== "forced") return html`<span class=${lost ? "critical" : ""}>${shown(explanation)}</span>`;
+  if (ended !== "forced") return explained(hold);
   const mark = html`<span class="critical">lost by force</span>`;
   return [mark, by && `, ${shown(by)}`, reason && beside(`“${shown(reason)}”`)];
 }
@@ -204,9 +206,9 @@ const history = (holds) =>
       { head: "Token", kind: "quiet", width: 190, cell: (hold) => hold.token },
       {
         head: "Holder",
-        kind: "top",
+        kind: "wrap top",
         width: "22%",
-        cell: (hold) => html`<span title=${shown(hold.holder ?? hold.owner)}>${holder(hold)}</span>`,
+        cell: (hold) => html`<span title=${shown(hold.holder ?? hold.owner)}>${holderProcess(hold)}</span>`,
       },
       {
         head: "Held for",

@@ -28,6 +28,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
   return [
     heading("Locks", {
       count: found === total ? number(total) : `${number(found)} of ${number(total)}`,
+      detail: link("#/history", "History of jobs and lost locks"),
       tools: tabs("Kind", [
         tab("All", "", counts.all),
         tab("With a queue", "queued", counts.queued),
@@ -52,7 +53,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
           cell: (lock) => marked(shown(lock.holder.note ?? "binary"), q),
         },
       ],
-      empty: total ? "No lock matches." : noLocks(hasNodes || redis.folders.length > 0),
+      empty: q ? noMatch(q) : total ? "No lock matches." : noLocks(hasNodes || redis.folders.length > 0),
     }),
     pager(found, place),
     redisLocks(redis),
@@ -61,6 +62,10 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
       : "",
   ];
 }
+
+/** @param {string} q */
+const noMatch = (q) =>
+  html`No lock matches. ${link(`#/history?prefix=${encodeURIComponent(q.trim())}`, "Look for it in the history")}`;
 
 /** @param {boolean} hasForeignLocks */
 function noLocks(hasForeignLocks) {

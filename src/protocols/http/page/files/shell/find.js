@@ -1,4 +1,4 @@
-// Ctrl K: one search over hosts, locks, keys and sessions.
+// Ctrl K: one search over hosts, locks, keys and sessions, also over locks and keys that are gone.
 
 import { html, nothing } from "../lit/lit-html.js";
 import { Refused, read } from "../core/api.js";
@@ -18,11 +18,13 @@ const GROUPS = /** @type {const} */ ([
   ["Locks", "locks"],
   ["Keys", "key"],
   ["Sessions", "sessions"],
+  ["Past locks", "locks"],
+  ["Deleted keys", "key"],
 ]);
 const INVITATION = "Type any part of a lock, a key, a program or a host.";
 
 /** @param {Matches} matches @param {string} q @returns {Result[]} */
-const toResults = ({ hosts, locks, keys, sessions }, q) => [
+const toResults = ({ hosts, locks, keys, sessions, past_locks, deleted_keys }, q) => [
   ...hosts.map(({ host, holds, waits }) => ({
     group: "Hosts",
     href: `#/${holds + waits ? "locks" : "sessions"}?host=${encodeURIComponent(host)}`,
@@ -46,6 +48,18 @@ const toResults = ({ hosts, locks, keys, sessions }, q) => [
     href: `#/sessions/${session.session}`,
     text: [marked(program(session), q), beside(marked(whereabouts(session), q))],
     aside: counted(session.holds, "lock"),
+  })),
+  ...past_locks.map((hold) => ({
+    group: "Past locks",
+    href: `#/locks/${lockId(hold)}`,
+    text: [path(lockName(hold), q), beside(programOnHost(hold))],
+    aside: `${hold.lost ? "lost" : (hold.outcome ?? "released")} ${age(hold.to_wall_ms)} ago`,
+  })),
+  ...deleted_keys.map((key) => ({
+    group: "Deleted keys",
+    href: `#/keys/${keyId(key)}`,
+    text: path(keyName(key), q),
+    aside: `deleted ${age(key.deleted_wall_ms)} ago`,
   })),
 ];
 

@@ -22,7 +22,7 @@ const PARTS = /** @type {const} */ ([
 ]);
 
 const clusterName = () => state.overview?.cluster_name;
-const currentPart = () => PARTS.find(([part]) => part === here().part) ?? PARTS[0];
+const currentPart = () => PARTS.find(([part]) => part === here().part.replace("history", "locks")) ?? PARTS[0];
 
 /** @param {unknown} badge */
 function navigation(badge) {

@@ -5,6 +5,7 @@ import * as apart from "../pages/apart.js";
 import * as callers from "../pages/callers.js";
 import * as cluster from "../pages/cluster.js";
 import * as events from "../pages/events.js";
+import * as history from "../pages/history.js";
 import * as keys from "../pages/keys.js";
 import * as lock from "../pages/lock.js";
 import * as locks from "../pages/locks.js";
@@ -25,6 +26,7 @@ export function pageAt({ part, name }, overview) {
     callers,
     cluster,
     events,
+    history,
   };
   return new Map(Object.entries(pages)).get(part) ?? (start.applies(overview) ? start : home);
 }

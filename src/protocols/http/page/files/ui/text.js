@@ -35,8 +35,11 @@ export const beside = (text) => html` <small class="beside">${text}</small>`;
 export const holder = (who, query = "") => [marked(program(who), query), beside(marked(shown(who.host ?? ""), query))];
 
 /** @param {Who} who */
+export const holderProcess = (who) => [holder(who), who.process && beside(`process ${who.process}`)];
+
+/** @param {Who} who */
 export const holderLink = (who) =>
-  html`<a href="#/sessions/${who.session}" title=${shown(who.owner)}>${holder(who)}</a>`;
+  html`<a href="#/sessions/${who.session}" title=${shown(who.owner)}>${holderProcess(who)}</a>`;
 
 /** @param {Who} who */
 export const whereabouts = ({ host, process }) =>
