@@ -25,6 +25,26 @@ troubleshooting() {
     as_client lock run app/hung --wait 0s -- true
 }
 
+did-a-job-run() {
+    ringfence once nightly/2026-03-01 -- sh -c 'exit 17' || true
+    ringfence once nightly/2026-03-01 -- true
+    {
+        follow did-a-job-run
+    } >attempts
+    [[ $(grep -c 'nightly/2026-03-01 .* failed after .*: exit code 17$' attempts) == 2 ]]
+    [[ $(grep -c 'nightly/2026-03-01 .* succeeded after' attempts) == 1 ]]
+}
+
+who-changed-a-key() {
+    as_client kv put app/rate 40
+    ringfence kv delete app/rate
+    {
+        follow who-changed-a-key
+    } >authors
+    grep -E '  [a-z]+ from 127\.[0-9.]+ +\(deleted\)$' authors
+    grep -E '  [a-z]+ from 127\.[0-9.]+ +40$' authors
+}
+
 a-member-lost-its-disk() {
     lose_disk rf2.example.net
     follow a-member-lost-its-disk
