@@ -81,6 +81,10 @@ func newLock(caller context.Context, granted *claim) *Lock {
 	context.AfterFunc(lease.ctx, func() {
 		l.err()
 		l.monitor.remove(l)
+		// Work that hangs never returns the loss to its caller.
+		if loss := context.Cause(l.writable); errors.Is(loss, ErrLockLost) {
+			client.log.Warn("ringfence: a lock was lost", "lock", l.Name(), "token", l.Token(), "cause", loss)
+		}
 	})
 	l.unhook = context.AfterFunc(client.open, func() {
 		l.err()

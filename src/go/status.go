@@ -2,6 +2,7 @@ package ringfence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 )
@@ -60,6 +61,11 @@ func (s *CampaignStatus) State() CampaignState {
 func (s *CampaignStatus) LastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.term != nil {
+		if err := s.term.checkWritable(); errors.Is(err, ErrLockLost) {
+			return err
+		}
+	}
 	if s.client != nil && s.term == nil {
 		if trouble := s.client.router.trouble(); trouble != "" {
 			return fmt.Errorf("%w: %s", ErrUnavailable, trouble)

@@ -3,6 +3,7 @@ package ringfence_test
 import (
 	"context"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -44,4 +45,23 @@ func TestWorkThatOutlivesItsTermIsHung(t *testing.T) {
 		stop()
 		return nil
 	}, ringfence.WithTTL(2*time.Second), ringfence.WithStatus(&status)), context.Canceled)
+}
+
+func TestTheLogAndTheStatusNameTheIdleLimitWhileTheWorkStillHangs(t *testing.T) {
+	var status ringfence.CampaignStatus
+	logged := make(chan struct{})
+	client := ringfencetest.Start(t).Client(onLog("made no progress", sync.OnceFunc(func() { close(logged) })))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	client.Election("boss").Lead(ctx, "me", func(context.Context, *ringfence.Lock) error {
+		defer stop()
+		select {
+		case <-logged:
+		case <-time.After(time.Minute):
+			t.Error("nothing was logged")
+		}
+		is(t, status.LastError(), ringfence.ErrLockLost, "made no progress")
+		return nil
+	}, long, ringfence.WithMaxIdle(time.Second), ringfence.WithStatus(&status))
+	is(t, status.LastError(), context.Canceled)
 }

@@ -142,6 +142,10 @@ public final class Campaign implements AutoCloseable {
    * {@link Error} of the work is the cause of an {@link ExecutionException}.
    */
   public Optional<Exception> lastError() {
+    Turn turn = working;
+    if (turn != null && turn.term.isLost()) {
+      return Optional.of(turn.term.loss());
+    }
     Exception obstacle = state() == State.WAITING ? claimant.obstacle() : null;
     return Optional.ofNullable(obstacle == null ? lastError : obstacle);
   }

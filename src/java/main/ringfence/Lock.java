@@ -271,6 +271,7 @@ public final class Lock implements AutoCloseable {
   private void giveWayIfIdle() {
     if (Session.IDLE.equals(session.ending.cause())) {
       client.calls.after(session.ttlNanos / 3, () -> finish(true));
+      client.calls.after(0, () -> LOG.warn("the lock {} was lost: {}", name(), Session.IDLE));
     }
   }
 

@@ -341,6 +341,7 @@ class CampaignTest {
             Limit.of(Duration.ofMillis(10)).awaitUninterruptibly(new CompletableFuture<>());
           }
           assertEquals(Campaign.State.HUNG, campaign.state());
+          assertTrue(campaign.lastError().orElseThrow() instanceof LockLostException);
           campaign.close();
         };
     assertThrows(LockLostException.class, () -> campaign.run(work));
