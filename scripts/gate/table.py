@@ -215,6 +215,7 @@ STEPS = [
         measure("overload", "--small"),
         measure("instructions"),
         measure("entry-calls", '"$RINGFENCED"'),
+        measure("request-costs", '"$RINGFENCED" "$RINGFENCED" 1'),
         measure("large-requests", '"$RINGFENCED" --small'),
         measure("gateway-cost", '"$binaries"'),
         measure("languages", "bench 2"),
