@@ -18,47 +18,8 @@ const QUIET: &str = "openraft=error,sled=warn,h2=warn,hyper=warn,hyper_util=warn
 /// The log target that stands for the whole server in directives.
 const SERVER: &str = "ringfence_server";
 
-/// The names that a directive may append to [`SERVER`], each with the real log target that the name
-/// stands for.
-const PARTS: &[(&str, &str)] = &[
-    ("account", "ringfence_service::account"),
-    ("api", "ringfence_grpc"),
-    ("http", "ringfence_http"),
-    ("incoming", "ringfence_listen::incoming"),
-    ("levels", "ringfence_service::levels"),
-    ("open_files", "ringfence_listen::open_files"),
-    ("proposer", "ringfence_service::proposer"),
-    ("raft", "ringfence_raft"),
-    ("reader", "ringfence_service::reader"),
-    ("readiness", "ringfence_service::readiness"),
-    ("replica", "ringfence_replica"),
-    ("serving", "ringfence_grpc::transport"),
-    ("serving", "ringfence_listen::http"),
-    ("serving::connections", "ringfence_listen::http"),
-    ("spilling", "ringfence_service::spilling"),
-    ("state_bound", "ringfence_service::state_bound"),
-    ("watch", "ringfence_service::watch"),
-];
-
-/// Modules whose log targets have another last name than in earlier releases.
-const RENAMED: &[(&str, &str)] = &[
-    ("ringfence_raft::engine", "ringfence_raft::storage::backends"),
-    ("ringfence_raft::network", "ringfence_raft::peer_port"),
-    ("ringfence_raft::network", "ringfence_raft::replication"),
-    ("ringfence_raft::network::admission", "ringfence_raft::membership::sender_check"),
-    ("ringfence_raft::standing", "ringfence_raft::membership::participation"),
-    ("ringfence_raft::upkeep", "ringfence_raft::node::purging"),
-    ("ringfence_service::account", "ringfence_service::cluster::status"),
-    ("ringfence_service::history", "ringfence_service::observe::timeline"),
-    ("ringfence_service::spilling", "ringfence_service::limits::history_files"),
-    ("ringfence_service::waiting", "ringfence_service::locks"),
-];
-
-/// The folders that a directive may leave out between a crate and its module.
-const ROOMS: &[(&str, &[&str])] = &[
-    ("ringfence_raft", &["admin", "leadership", "membership", "network", "node", "offline", "storage"]),
-    ("ringfence_service", &["access", "calls", "cluster", "limits", "observe", "proposer", "telemetry"]),
-];
+/// The prefix of the log targets of all our crates.
+const CRATES: &str = "ringfence_";
 
 /// Starts logging. Returns the trace exporter, if traces are configured. Call it once.
 pub fn start(settings: &Settings) -> Option<Collector> {
@@ -91,41 +52,13 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     collector
 }
 
-/// Expands the directives for `ringfence_server` to the server's crates. `ringfence_server` alone
-/// covers all those crates, and `ringfence_server::PART` maps to the target that `PARTS` lists for
-/// that part. A directive that names a crate directly takes precedence.
+/// Makes a directive for `ringfence_server` cover all our crates. A directive that names a crate
+/// takes precedence, because its target is longer.
 fn expand(given: &Targets) -> Targets {
-    let meant = given.iter().flat_map(|(target, level)| {
-        PARTS.iter().filter_map(move |(part, place)| Some((target_for(target, part, place)?, level)))
-    });
-    let own = given.iter().map(|(target, level)| (target.to_owned(), level));
-    let named = meant.chain(own).flat_map(|(target, level)| aliases(target).into_iter().map(move |one| (one, level)));
+    let named = given.iter().map(|(target, level)| (if target == SERVER { CRATES } else { target }, level));
     // Trace spans are logged only if a directive names their target.
     let all = Targets::new().with_target(SPANS, LevelFilter::OFF).with_targets(named);
     given.default_level().map_or(all.clone(), |level| all.with_default(level))
-}
-
-/// Returns `target`, and the targets of today that it may stand for.
-fn aliases(target: String) -> Vec<String> {
-    let inside = |module: &str| target.strip_prefix(module).filter(|rest| rest.is_empty() || rest.starts_with("::"));
-    let mut all: Vec<_> = RENAMED.iter().filter_map(|(then, now)| Some(format!("{now}{}", inside(then)?))).collect();
-    for (name, rooms) in ROOMS {
-        if let Some(module) = inside(name).filter(|module| !module.is_empty()) {
-            all.extend(rooms.iter().map(|room| format!("{name}::{room}{module}")));
-        }
-    }
-    all.push(target);
-    all
-}
-
-/// Translates a directive's `target` for one entry of `PARTS`. Returns `None` if the directive
-/// doesn't cover that part.
-fn target_for(target: &str, part: &str, place: &str) -> Option<String> {
-    if target == SERVER {
-        return place.split("::").next().map(str::to_owned);
-    }
-    let inside = target.strip_prefix(SERVER)?.strip_prefix("::")?.strip_prefix(part)?;
-    (inside.is_empty() || inside.starts_with("::")).then(|| format!("{place}{inside}"))
 }
 
 /// Installs a hook that logs a panic and ends the process. If the server kept running without the
@@ -166,31 +99,6 @@ mod tests {
             assert!(!logs("info,ringfence_server=off", target, Level::ERROR), "{target}");
         }
         assert!(!logs("info,ringfence_server=debug", "h2", Level::DEBUG));
-    }
-
-    #[test]
-    fn a_module_of_the_server_maps_to_its_crate() {
-        let raft = "warn,ringfence_server::raft::network=debug";
-        assert!(logs(raft, "ringfence_raft::network::pool", Level::DEBUG));
-        assert!(!logs(raft, "ringfence_raft::quorum", Level::DEBUG));
-        assert!(logs("warn,ringfence_server::proposer=debug", "ringfence_service::proposer::leader", Level::DEBUG));
-        assert!(logs("warn,ringfence_server::api=debug", "ringfence_grpc::watch", Level::DEBUG));
-        assert!(logs("warn,ringfence_server::serving=debug", "ringfence_listen::http", Level::DEBUG));
-    }
-
-    #[test]
-    fn the_targets_of_earlier_releases_select_their_modules() {
-        for (given, today) in [
-            ("ringfence_raft::founding", "ringfence_raft::membership::founding"),
-            ("ringfence_raft::engine::sled", "ringfence_raft::storage::backends::sled"),
-            ("ringfence_raft::network::client", "ringfence_raft::replication::client"),
-            ("ringfence_server::raft::standing", "ringfence_raft::membership::participation"),
-            ("ringfence_server::readiness", "ringfence_service::cluster::readiness"),
-            ("ringfence_server::spilling", "ringfence_service::limits::history_files"),
-        ] {
-            assert!(logs(&format!("warn,{given}=debug"), today, Level::DEBUG), "{given}");
-            assert!(!logs(&format!("warn,{given}=debug"), "ringfence_raft::node", Level::DEBUG), "{given}");
-        }
     }
 
     #[test]
