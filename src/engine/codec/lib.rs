@@ -93,7 +93,3 @@ mod level_2_samples;
 mod samples;
 #[cfg(test)]
 mod tests;
-
-// Names from earlier releases.
-#[doc(hidden)]
-pub use fuzzing as inlets;

@@ -28,10 +28,6 @@ pub const LEVEL_NEWEST: u32 = 6;
 /// roles.
 pub const LEVEL_ETCD: u32 = 2;
 
-/// The name of [`LEVEL_ETCD`] in earlier releases.
-#[doc(hidden)]
-pub const LEVEL_DOORS: u32 = LEVEL_ETCD;
-
 /// The level that adds the [tree](crate::tree) and keys that expire.
 pub const LEVEL_TREE: u32 = 3;
 

@@ -54,9 +54,6 @@ pub use storage::snapshots::Snapshots;
 #[cfg(test)]
 mod tests;
 
-// An alias that keeps this module's earlier public name working.
-#[doc(hidden)]
-pub use fuzzing as inlets;
 pub use membership::restored;
 pub use node::reclaim;
 pub use offline::{check, fuzzing, readdress, restore};

@@ -77,7 +77,7 @@ pub use ringfence_metrics as metrics;
 pub use telemetry::callers::{Meter, OpenWatch};
 pub use telemetry::jobs::{LastSuccesses, MonitoredJob};
 
-// Aliases for the modules' former names, which released programs import.
+// The rooms' modules that the protocols and the server import.
 pub use access::{audit, authorization, identity, issuer, quotas};
 pub use calls::{large, service, write_effect as underway, writes};
 pub use cluster::{alarms, levels, members, readiness, status as account};
@@ -85,5 +85,3 @@ pub use limits::{history_files as spilling, state_bound};
 pub use observe::{caller_view as visible, hold_times as holding, longest_waits, timeline as history};
 pub use proposer::queueing::lock_writes as upkeep;
 pub use telemetry::trace;
-#[doc(hidden)]
-pub use {authorization as gate, quotas as bounds};

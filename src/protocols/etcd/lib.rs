@@ -34,7 +34,3 @@ mod watch;
 
 pub use frontend::{Frontend, Identity};
 pub use ringfence_etcd_proto as proto;
-
-// Earlier releases exported `Frontend` under this name.
-#[doc(hidden)]
-pub use frontend::Frontend as Door;

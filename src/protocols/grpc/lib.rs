@@ -39,8 +39,3 @@ mod tests;
 pub mod transport;
 pub mod watch;
 mod whole_reads;
-
-// Earlier releases exported these names.
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use fuzzing as inlets;

@@ -31,9 +31,3 @@ mod shapes;
 pub use api::Frontend;
 pub use guard::Guard;
 pub use problem::Problem;
-
-// Earlier releases exported these names.
-#[doc(hidden)]
-pub use api::Frontend as Door;
-#[doc(hidden)]
-pub use fuzzing as inlets;

@@ -49,9 +49,3 @@ pub use frontend::{Frontend, Settings};
 pub use limits::{REQUEST_BYTES_DEFAULT, REQUEST_BYTES_MAX};
 pub use login::{Certificate, Logins};
 pub use sasl::SaslUsers;
-
-// Aliases for names that earlier releases exported.
-#[doc(hidden)]
-pub use frontend::Frontend as Door;
-#[doc(hidden)]
-pub use fuzzing as inlets;

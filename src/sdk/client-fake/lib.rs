@@ -20,9 +20,6 @@ use tokio_stream::wrappers::TcpListenerStream;
 pub use fake_cluster::{FakeCluster, header};
 pub use front::{CallLink, Front, over_grpc};
 pub use script::{Fault, Script, no_leader, status};
-// An alias that released programs import.
-#[doc(hidden)]
-pub use fake_cluster::FakeCluster as World;
 
 /// One fake member.
 pub struct Node {

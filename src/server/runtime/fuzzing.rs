@@ -16,10 +16,6 @@ use crate::config::{Settings, Values};
 /// A fuzz target with its name.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// The name of [`Target`] in earlier releases.
-#[doc(hidden)]
-pub type Inlet = Target;
-
 /// All fuzz targets.
 pub const ALL: &[Target] = &[
     ("client_requests", client_requests),

@@ -26,8 +26,3 @@ pub mod server;
 mod zookeeper_port;
 
 pub use server::{Server, StartError};
-
-// Earlier releases exported these names.
-#[cfg(not(madsim))]
-#[doc(hidden)]
-pub use fuzzing as inlets;
