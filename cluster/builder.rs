@@ -11,7 +11,7 @@ use crate::{
     error::ClusterError,
     node::{Lifetime, Node, THREADS_VARIABLE},
     ports::{self, ReservedPort},
-    settings::{HTTP_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
+    settings::{METRICS_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
 };
 
 /// The client port of node 1 in the local cluster. Each further node uses the next port.
@@ -231,7 +231,7 @@ impl Builder {
             settings.other.extend(self.settings.clone());
             if self.http {
                 let port = ports::reserve_one()?;
-                settings.other.insert(HTTP_LISTEN.to_owned(), format!("127.0.0.1:{}", port.number()).into());
+                settings.other.insert(METRICS_LISTEN.to_owned(), format!("127.0.0.1:{}", port.number()).into());
                 reserved.push(port);
             }
             let own = directory.join(format!("node{}", settings.node_id));

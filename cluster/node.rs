@@ -18,8 +18,8 @@ use crate::{
     invocation::command_name,
     process::{Condition, Process},
     settings::{
-        CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, REDIS_LISTEN, REDIS_TLS_LISTEN, ZOOKEEPER_LISTEN,
-        ZOOKEEPER_TLS_LISTEN,
+        CLIENT_TLS_CERT, METRICS_LISTEN, MemberSettings, NodeSettings, REDIS_LISTEN, REDIS_TLS_LISTEN,
+        ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN,
     },
 };
 
@@ -125,7 +125,7 @@ impl Node {
 
     /// `host:port` for health and metrics, if the node has such a port.
     pub fn http_address(&self) -> Option<&str> {
-        self.settings.other.get(HTTP_LISTEN)?.as_str()
+        self.settings.other.get(METRICS_LISTEN)?.as_str()
     }
 
     /// `host:port` for Redis' clients, if the node serves them. The port uses TLS if the cluster

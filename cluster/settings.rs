@@ -12,9 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ClusterError;
 
-/// The setting for the health and metrics port. Every release accepts this name, which matters
-/// because the local cluster also starts older servers.
-pub const HTTP_LISTEN: &str = "http_listen";
+/// The setting for the health and metrics port.
+pub const METRICS_LISTEN: &str = "metrics_listen";
 
 /// The setting for the port for ZooKeeper's clients.
 pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";

@@ -116,7 +116,7 @@ async fn the_health_check_reports_readiness() {
     let address = cluster.node(1).http_address().unwrap().to_owned();
     let healthy = async |listen: &str| {
         let mut command = Command::new("bash");
-        command.arg(file("compose/healthy")).env("RINGFENCE_HTTP_LISTEN", listen);
+        command.arg(file("compose/healthy")).env("RINGFENCE_METRICS_LISTEN", listen);
         within("the health check", command.output()).await.unwrap().status.success()
     };
     assert!(healthy(&address).await);

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ringfence_cluster::settings::{HTTP_LISTEN, NodeSettings};
+use ringfence_cluster::settings::{METRICS_LISTEN, NodeSettings};
 use ringfence_harness::{
     TestCluster, binaries,
     wait::{until, within},
@@ -84,7 +84,7 @@ async fn a_port_that_is_in_use() {
     let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = occupied.local_addr().unwrap().to_string();
     let http = changed(&cluster, 1, |settings| {
-        settings.other.insert(HTTP_LISTEN.to_owned(), address.clone().into());
+        settings.other.insert(METRICS_LISTEN.to_owned(), address.clone().into());
     });
     refuses(&http, REFUSED, &[&address, "HTTP port", "another process", "metrics_listen"]).await;
     lost_nothing(&cluster).await;

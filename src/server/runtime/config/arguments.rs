@@ -27,12 +27,8 @@ pub fn config_arg() -> Arg {
 /// Adds a flag for each configuration key.
 pub fn with_keys(command: Command) -> Command {
     KEYS.iter().fold(command, |command, key| {
-        let arg = Arg::new(key.name)
-            .long(key.flag())
-            .aliases(key.old().map(|old| old.flag()))
-            .value_name(key.form)
-            .help(key.help)
-            .help_heading("Configuration keys");
+        let arg =
+            Arg::new(key.name).long(key.flag()).value_name(key.form).help(key.help).help_heading("Configuration keys");
         // `--join` without a value means true.
         let arg = if key.form == "BOOL" {
             arg.num_args(0..=1).require_equals(true).default_missing_value("true")
@@ -62,6 +58,12 @@ pub fn given(
         values.add_file(path, &text.map_err(|why| ConfigError::new(format!("{} {why}", path.display())))?)?;
     }
     values.add_environment(&variable);
+    // An unknown variable is ignored, which would close the port that health checks ask.
+    if variable("RINGFENCE_HTTP_LISTEN").is_some() && variable("RINGFENCE_METRICS_LISTEN").is_none() {
+        return Err(ConfigError::new(
+            "rename the variable RINGFENCE_HTTP_LISTEN to RINGFENCE_METRICS_LISTEN".to_owned(),
+        ));
+    }
     values.add_flags(|key| matches.get_one::<String>(key).cloned());
     values.clear(variable);
     Ok(values)

@@ -11,17 +11,9 @@ pub struct Key {
     pub form: &'static str,
     /// The key's help text, in one sentence.
     pub help: &'static str,
-    /// The key's name in earlier releases. The old name still works in the file, as a flag and as
-    /// an environment variable.
-    pub old_name: Option<&'static str>,
 }
 
 impl Key {
-    /// The same key under its old name.
-    pub fn old(&self) -> Option<Self> {
-        self.old_name.map(|name| key(name, self.form, self.help))
-    }
-
     /// Returns the flag's name, without the leading `--`.
     pub fn flag(&self) -> String {
         self.name.replace('_', "-")
@@ -34,7 +26,7 @@ impl Key {
 }
 
 const fn key(name: &'static str, form: &'static str, help: &'static str) -> Key {
-    Key { name, form, help, old_name: None }
+    Key { name, form, help }
 }
 
 /// All keys, in the order in which they are shown.
@@ -69,10 +61,7 @@ pub const KEYS: &[Key] = &[
     key("jwt_issuer", "TEXT", "Required JWT issuer (iss)"),
     key("jwt_audience", "TEXT", "Required JWT audience (aud)"),
     key("jwt_algorithms", "NAME,…", "Allowed JWT signature algorithms; by default all supported public-key algorithms"),
-    Key {
-        old_name: Some("http_listen"),
-        ..key("metrics_listen", "IP:PORT", "Address to serve /livez, /readyz and /metrics on; off by default")
-    },
+    key("metrics_listen", "IP:PORT", "Address to serve /livez, /readyz and /metrics on; off by default"),
     key("http_names", "NAMES", "Extra host names that browsers may use for this member, separated by commas"),
     key(
         "http_origins",
@@ -178,17 +167,16 @@ pub const KEYS: &[Key] = &[
     key("log_level", "LEVEL", "error, warn, info, debug, trace, or directives such as info,ringfence_server=debug"),
 ];
 
-/// Finds a key by its current or its old name.
+/// Finds a key by its name.
 pub fn find(name: &str) -> Option<&'static Key> {
-    KEYS.iter().find(|key| key.name == name || key.old_name == Some(name))
+    KEYS.iter().find(|key| key.name == name)
 }
 
 /// If `name` differs from a known variable only in letter case, `_`, `-` and `.`, returns the
 /// variable's correct spelling.
 pub fn misspelt_variable(name: &str) -> Option<String> {
     let letters = |name: &str| name.replace(['_', '-', '.'], "").to_ascii_uppercase();
-    let old = KEYS.iter().filter_map(Key::old).map(|key| key.variable());
-    let meant = KEYS.iter().map(Key::variable).chain(old).find(|variable| letters(variable) == letters(name));
+    let meant = KEYS.iter().map(Key::variable).find(|variable| letters(variable) == letters(name));
     meant.filter(|variable| variable != name)
 }
 

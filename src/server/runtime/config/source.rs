@@ -1,11 +1,7 @@
 //! The sources of values: flags override the environment, which overrides the file. Each value
 //! keeps its origin for error messages.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    path::Path,
-};
+use std::{collections::BTreeMap, fmt, path::Path};
 
 use ringfence_input::{
     pasted,
@@ -122,13 +118,9 @@ impl Values {
             self.empty = Some(path.clone());
         }
         let mut problems = Problems::default();
-        let mut seen = BTreeSet::new();
         for (name, value) in table.into_inner() {
             let origin = place(name.span().start);
             match keys::find(name.get_ref()) {
-                Some(Key { name, old_name: Some(old), .. }) if !seen.insert(name) => {
-                    problems.at(&origin, name, format!("is also given under its old name {old}; remove one of them"));
-                }
                 Some(key) => {
                     self.by_key.insert(key.name, (from_toml(value.into_inner(), text), origin));
                 }
@@ -142,10 +134,9 @@ impl Values {
     /// key, because other programs also use the prefix `RINGFENCE_`.
     pub fn add_environment(&mut self, variable: impl Fn(&str) -> Option<String>) {
         for key in KEYS {
-            for name in key.old().iter().chain([key]).map(Key::variable) {
-                if let Some(value) = variable(&name) {
-                    self.by_key.insert(key.name, (Value::Word(value), Origin::Environment(name)));
-                }
+            let name = key.variable();
+            if let Some(value) = variable(&name) {
+                self.by_key.insert(key.name, (Value::Word(value), Origin::Environment(name)));
             }
         }
     }

@@ -397,17 +397,12 @@ fn every_key_is_in_the_documentation() {
 }
 
 #[test]
-fn metrics_listen_has_its_old_name_everywhere() {
+fn the_former_name_of_metrics_listen_is_never_ignored() {
     const AT: &str = "127.0.0.1:7631";
-    let expected = Some(AT.parse().unwrap());
-    for name in ["metrics", "http"] {
-        assert_eq!(read(&format!("{name}_listen = \"{AT}\"\n{GOOD}")).unwrap().metrics_listen, expected);
-        let by_flag = load(&["--dev", &format!("--{name}-listen"), AT], &[]).unwrap();
-        assert_eq!(by_flag.settings.metrics_listen, expected);
-        let by_variable = load(&["--dev"], &[(&format!("RINGFENCE_{}_LISTEN", name.to_uppercase()), AT)]).unwrap();
-        assert_eq!(by_variable.settings.metrics_listen, expected);
-    }
-    assert!(with(&format!("metrics_listen = \"{AT}\"\nhttp_listen = \"{AT}\"")).contains("old name http_listen"));
+    let [former, current] = [("RINGFENCE_HTTP_LISTEN", AT), ("RINGFENCE_METRICS_LISTEN", AT)];
+    assert_eq!(load(&["--dev"], &[former, current]).unwrap().settings.metrics_listen, Some(AT.parse().unwrap()));
+    assert!(load(&["--dev"], &[former]).is_err_and(|error| error.to_string().contains(current.0)));
+    assert!(with(&format!("http_listen = \"{AT}\"")).contains("http_listen"));
 }
 
 #[test]
