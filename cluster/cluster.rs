@@ -304,7 +304,6 @@ impl Cluster {
 async fn leader_of(node: &Node) -> Result<u64, String> {
     match ask::status(node, true).await {
         Ok(answer) if answer.leader == 0 => Err(format!("node {} knows no leader", node.id())),
-        // Older servers don't send `caught_up`, so only an explicit `false` means not ready.
         Ok(answer) if answer.members.iter().any(|own| own.caught_up == Some(false)) => {
             Err(format!("node {} has yet to catch up", node.id()))
         }

@@ -170,7 +170,6 @@ impl Place {
         }
         let authority = tls.then(|| Authority::for_cluster(&self.directory, nodes.len())).transpose()?;
         for mut settings in nodes {
-            fit_to_server(&mut settings);
             if let Some(authority) = &authority {
                 authority.configure(&mut settings);
             }
@@ -296,7 +295,6 @@ impl Place {
             }
             if !in_place || !self.is_usual() {
                 now.data_dir = own.join("data");
-                fit_to_server(&mut now);
                 now.save(&config)?;
             }
             if self.configuration.is_some() && self.has_own_file(id) {
@@ -359,18 +357,6 @@ fn free_ports_beside(members: &[MemberSettings]) -> Result<Vec<u16>, ClusterErro
     let taken = || members.iter().flat_map(|member| [&member.client_address, &member.peer_address]);
     let free = ports::reserve(4 * members.len())?.into_iter().map(|port| port.number());
     Ok(free.filter(|port| !taken().any(|address| address.ends_with(&format!(":{port}")))).collect())
-}
-
-/// Removes the settings of protocols that the server's binary doesn't support, because an older
-/// server refuses unknown settings.
-fn fit_to_server(settings: &mut NodeSettings) {
-    let Ok(server) = binary::find("ringfenced", binary::VARIABLE) else { return };
-    let Ok(help) = std::process::Command::new(server).arg("--help").output() else { return };
-    for protocol in ["zookeeper", "redis"] {
-        if !String::from_utf8_lossy(&help.stdout).contains(&format!("--{protocol}-listen")) {
-            settings.other.retain(|key, _| !key.starts_with(protocol));
-        }
-    }
 }
 
 /// The addresses at which clients and other members reach a node.
