@@ -82,7 +82,7 @@ pub struct GatewayArgs {
     pub jwt_keys: Option<Keys>,
     /// A file with the shared secret for HS256 tokens, of at least 32 bytes, or with a JWKS of
     /// `oct` keys. The gateway reloads it when it changes.
-    #[arg(long, alias = "jwt-secret-file", value_name = "FILE", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = file())]
+    #[arg(long, value_name = "FILE", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = file())]
     pub jwt_secret: Option<PathBuf>,
     /// Required JWT issuer (`iss`).
     #[arg(long, value_name = "ISS", requires = "jwt_source", value_parser = trimmed)]
@@ -115,7 +115,7 @@ pub struct GatewayArgs {
 #[derive(Debug, Subcommand)]
 pub enum GatewayCommand {
     /// The stored routes: put, list, delete.
-    #[command(subcommand, alias = "routes")]
+    #[command(subcommand)]
     Route(RouteCommand),
 }
 
@@ -174,7 +174,7 @@ pub struct RouteOptions {
     #[arg(long, required_unless_present = "file", value_parser = trimmed)]
     pub path: Option<String>,
     /// Match only these methods.
-    #[arg(long, alias = "methods", value_delimiter = ',', value_parser = trimmed)]
+    #[arg(long, value_delimiter = ',', value_parser = trimmed)]
     pub method: Vec<String>,
     /// Match only requests for this host.
     #[arg(long, value_parser = trimmed)]
@@ -208,7 +208,7 @@ pub struct RouteOptions {
     #[arg(long)]
     pub jwt: bool,
     /// Require all these scopes in the token.
-    #[arg(long, alias = "scopes", requires = "jwt", value_delimiter = ',', value_parser = trimmed)]
+    #[arg(long, requires = "jwt", value_delimiter = ',', value_parser = trimmed)]
     pub scope: Vec<String>,
     /// Require this claim in the token. Repeat a name to allow several values.
     #[arg(long, value_name = "NAME=VALUE", requires = "jwt", value_parser = pair('=', "role=admin"))]

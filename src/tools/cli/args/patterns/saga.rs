@@ -107,7 +107,7 @@ pub struct AskArgs {
     pub step: Option<String>,
     /// With --stuck or --all: only the runs that are being undone. Without this option, `skip`
     /// leaves those runs out.
-    #[arg(long, alias = "undos", conflicts_with = "ids")]
+    #[arg(long, conflicts_with = "ids")]
     pub undoing: bool,
     /// The reason, which is recorded in each run's history, and in the outcome of an undone run.
     #[arg(long, value_name = "TEXT")]

@@ -90,7 +90,6 @@ pub enum Action {
     /// Stop all calls.
     Open,
     /// Let calls pass, no matter how many of them fail.
-    #[value(alias = "closed")]
     Close,
     /// End the override.
     Auto,
