@@ -27,8 +27,6 @@ GROUPS = {
     **{tier: [tier] for tier in [*PARTS, SEARCH, "samples"]},
 }
 VERIFY = "verify/"
-# Other names of the step verify/lint.
-LINT_NAMES = ["shell", "languages", "manual", "zookeeper", "redis", "etcd"]
 
 
 def names_in(*tiers: str) -> list[str]:
@@ -58,7 +56,6 @@ def verify(words: list[str]) -> int:
     if words[:1] == ["--list"]:
         say(" ".join(every))
         return 0
-    words = ["lint" if word in LINT_NAMES else word for word in words]
     run = start([VERIFY + name for name in known(words, every) or every], strict=False)
     return run.conclude(lambda names: " ".join(["scripts/verify", *short(names)]))
 
@@ -80,8 +77,7 @@ def test(words: list[str]) -> int:
 
 
 def ci(words: list[str]) -> int:
-    aliases = {VERIFY + name: "verify/lint" for name in LINT_NAMES}
-    asked = [aliases.get(word, word) for word in words if word not in ("--list", "--record")]
+    asked = [word for word in words if word != "--list"]
     known(asked, list(dict.fromkeys([*GROUPS, *(step.name for step in STEPS)])))
     names = [one for word in asked for one in names_in(*GROUPS.get(word, [])) or [word]]
     names = names or [step.name for step in STEPS if step.always]

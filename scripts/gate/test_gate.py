@@ -200,10 +200,6 @@ class Selection(Fake):
         self.finish(self.start("ci", "all", "--list"), 0, "steps: verify/lint suite")
         self.finish(self.start("ci", "search", "--list"), 0, "steps: fresh")
 
-    def test_released_names_and_flags_are_accepted(self) -> None:
-        self.finish(self.start("ci", "--record", "verify/redis", "suite"), 0, "2 passed, 0 failed")
-        self.finish(self.start("verify", "shell", "etcd"), 0, "1 passed, 0 failed")
-
 
 if __name__ == "__main__":
     os.chdir(HERE.parents[1])

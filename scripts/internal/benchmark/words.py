@@ -65,10 +65,7 @@ def rounds(results: dict) -> str:
     text = f"Figures are medians of {many} rounds of {s['seconds']} s each."
     if results["run"]:
         return text + (warm or " ZooKeeper first runs one round that doesn't count.")
-    if s.get("alternating"):
-        return text
-    # Results that release 0.4 or an earlier one has saved.
-    return f"{text} Rounds with over 5% CPU steal were repeated, except at a fixed rate."
+    return text
 
 
 def method(results: dict) -> list[str]:
