@@ -23,8 +23,8 @@ const (
 	steadyTerm = 10 * time.Second
 )
 
-// WithKeepGoing makes [Election.Lead] go on after any error or panic of the work. The candidate
-// logs it, resigns, and campaigns again after a pause that grows from 0.5 to 5 seconds.
+// WithKeepGoing makes [Election.Lead] go on after the work has returned, failed or panicked. The
+// candidate resigns, and campaigns again after a pause that failures grow from 0.5 to 5 seconds.
 func WithKeepGoing() LockOption { return WithKeepGoingIf(func(error) bool { return true }) }
 
 // WithKeepGoingIf is like [WithKeepGoing], but asks about each error that would end the campaign.
@@ -38,9 +38,9 @@ func WithKeepGoingIf(decide func(error) bool) LockOption {
 // loss, Lead waits for the work to return, logs its error, and campaigns again, through any outage.
 //
 // If the work returns while it still leads, Lead resigns and returns the work's result, unless
-// [WithKeepGoing] is set and the result is an error. [ErrUnavailable], [ErrUnknownOutcome], a
-// refused login and [ErrLockLost], as from a nested lock, always end only the term, unless the same
-// lock's loss has ended the term before.
+// [WithKeepGoing] or [WithKeepGoingIf] is set. [ErrUnavailable], [ErrUnknownOutcome], a refused
+// login and [ErrLockLost], as from a nested lock, always end only the term, unless the same lock's
+// loss has ended the term before.
 //
 // When ctx ends or the client closes, the candidate keeps its lease until the work returns, so the
 // work can save its state with [context.WithoutCancel]. If that fails, Lead returns the error.
@@ -121,9 +121,13 @@ func (c *campaign) run(ctx context.Context, work func(context.Context, *Lock) er
 		case loss != nil:
 		case err == nil:
 			if length < shortTerm {
-				log.Warn("ringfence: the leader's work returned at once, which ends the campaign; keep it running for as long as it should lead")
+				log.Warn("ringfence: the leader's work returned at once, so the candidate resigned; keep it running for as long as it should lead")
 			}
-			return nil
+			if c.keepsGoing == nil {
+				return nil
+			}
+			c.pause(ctx, c.nextPause(length, false))
+			continue
 		case (isRepeated || !isSetback(err)) && (c.keepsGoing == nil || !c.keepsGoing(err)):
 			return err
 		}

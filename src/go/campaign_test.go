@@ -63,6 +63,25 @@ func TestWorkThatReturnsAtOnceGetsAWarning(t *testing.T) {
 	equal(t, warnings, 1)
 }
 
+func TestWorkThatReturnsEndsOnlyTheTermOfACampaignThatKeepsGoing(t *testing.T) {
+	client := ringfencetest.Start(t).Client()
+	never := ringfence.WithKeepGoingIf(func(error) bool { return false })
+	for _, option := range []ringfence.LockOption{ringfence.WithKeepGoing(), never} {
+		var status ringfence.CampaignStatus
+		var terms int
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		is(t, client.Election("boss").Lead(ctx, "me", func(context.Context, *ringfence.Lock) error {
+			is(t, status.LastError(), nil)
+			if terms++; terms == 2 {
+				stop()
+			}
+			return nil
+		}, long, option, ringfence.WithStatus(&status)), nil)
+		equal(t, terms, 2)
+	}
+}
+
 func TestAFailedLastSaveReachesTheCaller(t *testing.T) {
 	client := ringfencetest.Start(t).Client()
 	ctx, stop := context.WithCancel(t.Context())

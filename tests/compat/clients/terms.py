@@ -98,11 +98,8 @@ def work_that_returns(stage: Stage) -> None:
     @stage.each
     def pauses_and_warns(one: Driver) -> None:
         begun = time.monotonic()
-        one.send("serve", "empty", value="return")
+        one.send("serve", "empty", value="return", on_error="continue")
         until("the client warns", lambda: "returned at once" in one.output())
-        if one.client in ("go", "java"):
-            same("the campaign's error", one.expect("empty", "ended"), "")
-            return
         for _ in range(5):
             one.expect("empty", "acquired")
         same("it pauses", time.monotonic() - begun > 4 * PAUSE_S, True)

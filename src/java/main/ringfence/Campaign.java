@@ -37,7 +37,10 @@ public final class Campaign implements AutoCloseable {
 
   private final Calls calls;
   private final Claimant claimant;
+
+  /** Null unless the campaign keeps going. */
   private final Predicate<? super Exception> keepsGoing;
+
   private final Pauses pauses = new Pauses();
   private final Ending closing = new Ending();
   private final AtomicReference<Thread> runner = new AtomicReference<>();
@@ -94,7 +97,8 @@ public final class Campaign implements AutoCloseable {
         if (!serve(turn, work)) {
           break;
         }
-        limit.atMost(pauses.after(turn.length, turn.loss == null)).sleep();
+        boolean hasFailed = turn.loss == null && turn.error != null;
+        limit.atMost(pauses.after(turn.length, hasFailed)).sleep();
       }
       String cause = closing.isOver() ? "it was closed" : "its work has returned";
       LOG.info("the campaign for {} has ended: {}", claimant.name(), cause);
@@ -208,11 +212,11 @@ public final class Campaign implements AutoCloseable {
     if (turn.loss == null) {
       if (!closing.isOver() && turn.length.compareTo(Pauses.SHORT_TERM) < 0) {
         LOG.warn(
-            "the work of the leader of {} returned at once, which ends the campaign;"
+            "the work of the leader of {} returned at once, so the candidate resigned;"
                 + " keep it running for as long as it should lead",
             turn.term.name());
       }
-      return false;
+      return keepsGoing != null && !closing.isOver();
     }
     if (calls.open.isOver()) {
       Exception failure = turn.isStopNotice(turn.error) ? null : turn.error;
@@ -242,7 +246,7 @@ public final class Campaign implements AutoCloseable {
     lastLost = cause instanceof LockLostException loss ? loss.session : 0;
     // No new term brings back a lock that was taken outside the campaign.
     boolean isRepeated = lastLost != 0 && lastLost == lostBefore;
-    return isSetback(cause) && !isRepeated || keepsGoing.test(error);
+    return isSetback(cause) && !isRepeated || keepsGoing != null && keepsGoing.test(error);
   }
 
   /** Whether the error is the client's own, and a later term may not have it. */

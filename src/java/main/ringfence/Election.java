@@ -17,6 +17,8 @@ public final class Election {
   private final Calls calls;
   private final ByteString name;
   private final LockRequest request;
+
+  /** Null unless the campaign keeps going. */
   private final Predicate<? super Exception> keepsGoing;
 
   Election(
@@ -43,9 +45,9 @@ public final class Election {
   }
 
   /**
-   * Goes on after anything that the work throws. The candidate logs it, resigns, and campaigns
-   * again after a pause that grows from 0.5 to 5 seconds. An interrupt of the campaign's own thread
-   * still ends the campaign. A latch runs no work, and always goes on.
+   * Goes on after the work has returned, and after anything that it throws. The candidate resigns,
+   * and campaigns again after a pause that failures grow from 0.5 to 5 seconds. An interrupt of the
+   * campaign's own thread still ends the campaign. A latch runs no work, and always goes on.
    */
   public Election keepGoing() {
     return keepGoingIf(error -> true);
@@ -74,9 +76,9 @@ public final class Election {
    * Campaigns, and runs the work in this thread in each term. After a loss it waits for the work to
    * return, logs its exception, and campaigns again, through any outage. If the work returns or
    * throws while it still leads, this method resigns and does the same, unless {@link #keepGoing}
-   * is set and the work throws. {@code UNAVAILABLE}, {@code UNKNOWN_OUTCOME}, a refused login and
-   * {@code LOCK_LOST}, as from a nested lock, always end only the term, unless the same lock's loss
-   * has ended the term before.
+   * or {@link #keepGoingIf} is set. {@code UNAVAILABLE}, {@code UNKNOWN_OUTCOME}, a refused login
+   * and {@code LOCK_LOST}, as from a nested lock, always end only the term, unless the same lock's
+   * loss has ended the term before.
    *
    * @throws RingfenceException if the client closes; if the work then fails, that is the cause.
    *     Also if the cluster refuses the candidate's first claim, except for a stale login or a full

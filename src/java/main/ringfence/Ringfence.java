@@ -107,7 +107,7 @@ public final class Ringfence implements AutoCloseable {
 
   /** Returns the election of this name. Elections and locks share their names. */
   public Election election(String name) {
-    return new Election(calls, Kv.bytes(name, "name"), lock(name), error -> false);
+    return new Election(calls, Kv.bytes(name, "name"), lock(name), null);
   }
 
   /** Returns a candidate that publishes this id, such as its address, while it leads. */

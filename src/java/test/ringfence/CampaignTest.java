@@ -184,7 +184,28 @@ class CampaignTest {
   }
 
   @Test
+  void workThatReturnsEndsOnlyTheTermOfCampaignThatKeepsGoing(Ringfence client) throws Exception {
+    var terms = new AtomicInteger();
+    Campaign campaign = boss(client).keepGoingIf(error -> false).campaign("me");
+    campaign.run(
+        term -> {
+          if (terms.incrementAndGet() == 2) {
+            campaign.close();
+          }
+        });
+    assertEquals(2, terms.get());
+    assertEquals(Optional.empty(), campaign.lastError());
+  }
+
+  @Test
+  void interruptEndsCampaignWhoseWorkReturns(Ringfence client) {
+    Work<RuntimeException> work = term -> Thread.currentThread().interrupt();
+    assertThrows(InterruptedException.class, () -> boss(client).keepGoing().lead("me", work));
+  }
+
+  @Test
   void interruptedWorkerEndsOnlyTheTerm(Ringfence client) throws Exception {
+    Campaign campaign = boss(client).keepGoing().campaign("me");
     var terms = new AtomicInteger();
     Work<Exception> work =
         term -> {
@@ -194,13 +215,15 @@ class CampaignTest {
           } else if (number == 2) {
             throw (InterruptedException) failureOfInterruptedWorker().getCause();
           }
+          campaign.close();
         };
-    boss(client).keepGoing().lead("me", work);
+    campaign.run(work);
     assertEquals(3, terms.get());
   }
 
   @Test
   void restoredInterruptOfNestedLockEndsOnlyTheTerm(Ringfence client) throws Exception {
+    Campaign campaign = boss(client).keepGoing().campaign("me");
     var terms = new AtomicInteger();
     Work<IOException> job =
         lock -> {
@@ -218,8 +241,9 @@ class CampaignTest {
           if (terms.incrementAndGet() == 1) {
             client.lock("job").withTtl(LONG).run(job);
           }
+          campaign.close();
         };
-    boss(client).keepGoing().lead("me", work);
+    campaign.run(work);
     assertEquals(2, terms.get());
   }
 
