@@ -8,7 +8,6 @@ use ringfence_client::{LeaderLatch, LeaderView, Term};
 use tokio::time::Instant;
 
 use super::{
-    ended,
     locks::{fenced_put, put_as_holder, write_register},
     worker::Worker,
 };
@@ -105,7 +104,7 @@ async fn proclaim_once(worker: &Worker, term: &Term, election: &str) {
 async fn proclaim(worker: &Worker, latch: &LeaderLatch, election: &str, token: u64) {
     let value = worker.value();
     let action = Action::Proclaim { lock: election.to_owned(), token, value: value.clone() };
-    worker.call(action, latch.proclaim(value), |()| Answer::Done, ended::write).await.ok();
+    worker.call(action, latch.proclaim(value), |()| Answer::Done, |_| Ended::Unknown).await.ok();
 }
 
 async fn resign(worker: &mut Worker, latch: LeaderLatch, election: &str, session: u64, token: u64) {

@@ -255,8 +255,7 @@ impl Service {
     }
 
     async fn proclaim(&self, guard: &LockGuard, health: Health) -> ringfence_client::Result<()> {
-        let claims = self.client.election(&guard.claim().name);
-        claims.proclaim(guard.session().id(), guard.token(), self.record(health)).await
+        guard.session().proclaim(&guard.claim().name, guard.token(), self.record(health)).await
     }
 }
 

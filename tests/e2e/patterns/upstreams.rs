@@ -97,7 +97,7 @@ async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
     let claim = client.locks().describe(&lock, 1).await.unwrap().owners.remove(0);
     let health = async || Service::instances(&client, NAME).await.unwrap().first().map(|instance| instance.health);
     let late = r#"{"address":"a:1","health":"starting"}"#;
-    client.election(&lock).proclaim(claim.session, claim.token, late).await.unwrap();
+    client.election(&lock).proclaim_for(claim.session, claim.token, late).await.unwrap();
     eventually(Some(Health::Ready), health).await;
     client.locks().force_release(&lock, claim.token).await.unwrap();
     eventually(Some(Health::Ready), health).await;

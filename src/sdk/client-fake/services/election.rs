@@ -27,7 +27,14 @@ impl Election for Member {
         not_implemented()
     }
 
-    async fn proclaim(&self, request: Request<v1::ElectionProclaimRequest>) -> Reply<v1::ElectionProclaimResponse> {
+    async fn proclaim(&self, _: Request<v1::ElectionProclaimRequest>) -> Reply<v1::ElectionProclaimResponse> {
+        not_implemented()
+    }
+
+    async fn proclaim_once(
+        &self,
+        request: Request<v1::ElectionProclaimOnceRequest>,
+    ) -> Reply<v1::ElectionProclaimResponse> {
         self.serve("proclaim", async || {
             let request = request.into_inner();
             match self.cluster.proclaim(&request.name, request.token, &request.value) {
@@ -36,10 +43,6 @@ impl Election for Member {
             }
         })
         .await
-    }
-
-    async fn proclaim_once(&self, _: Request<v1::ElectionProclaimOnceRequest>) -> Reply<v1::ElectionProclaimResponse> {
-        not_implemented()
     }
 
     async fn resign(&self, _: Request<v1::ElectionResignRequest>) -> Reply<v1::ElectionResignResponse> {

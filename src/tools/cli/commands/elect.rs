@@ -77,7 +77,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
         None => lock::claims_of(context, &name, session).await?.first().map_or(0, |claim| claim.token),
     };
     let value = args.value.as_bytes();
-    context.client.election(&name).proclaim(session, token, value).await?;
+    context.client.election(&name).proclaim_for(session, token, value).await?;
     let object = || {
         let object = Object::new().field("name", name.as_str()).field("token", token);
         object.field("session", session_hex(session)).bytes("value", value)

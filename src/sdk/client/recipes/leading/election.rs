@@ -97,14 +97,16 @@ impl Election {
         Observer { views: Feed::new(views) }
     }
 
-    /// Changes the leader's published value. `session` and `token` identify the leader's claim.
+    /// Changes the value of a claim whose session another process keeps. Only that process can
+    /// number the write, so this one isn't retried. Only for the `ringfence` command.
     ///
     /// # Errors
     /// [`Error::NotHeld`](crate::Error::NotHeld) if the claim is gone, is still waiting, or belongs
     /// to another session; [`Error::SessionLost`](crate::Error::SessionLost);
     /// [`Error::Unknown`](crate::Error::Unknown) if the value may or may not have been changed;
     /// refusal `LIMIT_EXCEEDED`.
-    pub async fn proclaim(&self, session: SessionId, token: Token, value: impl AsRef<[u8]>) -> Result<()> {
+    #[doc(hidden)]
+    pub async fn proclaim_for(&self, session: SessionId, token: Token, value: impl AsRef<[u8]>) -> Result<()> {
         let request =
             v1::ElectionProclaimRequest { name: self.name.clone(), session_id: session, token, value: copy(value) };
         let plan = self.client.write("proclaim", Safety::Once).about(session, token);

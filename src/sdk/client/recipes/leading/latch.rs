@@ -231,13 +231,10 @@ impl LeaderLatch {
     /// becomes the leader again.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if the latch doesn't lead; otherwise as
-    /// [`Election::proclaim`](crate::Election::proclaim).
+    /// [`Error::NotHeld`] if the latch doesn't lead; otherwise as [`Term::proclaim`].
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = copy(value);
-        let term = self.shared.last_term()?;
-        let election = term.session().client().election(&term.claim().name);
-        election.proclaim(term.session().id(), term.token(), &value).await?;
+        self.shared.last_term()?.proclaim(&value).await?;
         let mut lock = self.shared.lock.lock();
         *lock = lock.clone().value(value);
         Ok(())

@@ -16,10 +16,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Changes the value that observers see, for this session's claim with `token`. Unlike
-    /// [`Election::proclaim`](crate::Election::proclaim), this method retries while the session
-    /// lasts, and the change takes effect only once. With members before version 0.3.0, a delayed
-    /// retry can take effect again.
+    /// Changes the value that observers see, for this session's claim with `token`. Retries while
+    /// the session lasts, and takes effect only once.
     ///
     /// If the future is dropped, the change may still happen, even after a later change.
     ///
@@ -49,12 +47,7 @@ impl Session {
     async fn proclaim_once(&self, request: &v1::ElectionProclaimOnceRequest) -> Result<()> {
         let client = self.client();
         let plan = client.write("proclaim", Safety::Idempotent).about(self.id(), request.token);
-        match client.call(plan, request.clone()).await.map_err(|failure| failure.error) {
-            // The member is too old for this call.
-            Err(Error::Protocol { .. }) => {
-                client.election(&request.name).proclaim(self.id(), request.token, &request.value).await
-            }
-            answer => answer.map(drop),
-        }
+        client.call(plan, request.clone()).await?;
+        Ok(())
     }
 }

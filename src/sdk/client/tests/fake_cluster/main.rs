@@ -15,7 +15,6 @@ mod logins;
 mod numbers;
 mod patience;
 mod persistence;
-mod proclaiming;
 mod retries;
 mod runtimes;
 mod spawning;

@@ -54,17 +54,16 @@ async fn a_put_without_a_number_whose_outcome_is_unknown_is_not_repeated() {
     }
 }
 
-/// An abandoned attempt may arrive late, and overwrite a newer value. Simulation seed 200531 shows
-/// this for a semaphore's permits.
+/// The write has a number, so a late attempt can't overwrite a newer value.
 #[tokio::test]
-async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
-    let (_fake, nodes) = cluster();
+async fn a_latch_repeats_its_proclamation_after_an_unknown_outcome() {
+    let (fake, nodes) = cluster();
     let latch = client(&nodes).await.latch("e").start();
     latch.wait_for_leadership().await.unwrap();
     faults(&nodes, "proclaim", [Fault::DoneBut(broken())]);
-    let error = latch.proclaim("a").await.unwrap_err();
-    assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
-    assert_eq!(nodes.iter().map(|node| node.calls("proclaim")).sum::<u64>(), 1);
+    latch.proclaim("a").await.unwrap();
+    assert_eq!(fake.queue(b"e")[0].value, "a");
+    assert!(nodes.iter().map(|node| node.calls("proclaim")).sum::<u64>() > 1);
 }
 
 #[tokio::test]

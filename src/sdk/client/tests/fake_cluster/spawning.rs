@@ -50,7 +50,7 @@ fn spawned_calls() -> Vec<&'static str> {
             set_node_acl(text, any(), true);
         Cluster => backup(), stale_backup(), status(true), status_as_sent(), file_checks(), members(),
             add_learner(1, text, text), promote(1, true), remove(1, true), transfer_leader(None), top(any(), 1);
-        Election => leader(), proclaim(1, 1, text), resign(1);
+        Election => leader(), proclaim_for(1, 1, text), resign(1);
         FencedKv<'_> => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
             delete_with(any()), txn(any()), apply(any());
         HeldLock => lost(), stopping(), sleep(any()), while_held(async { text }), outranked(any()),
