@@ -13,7 +13,6 @@ import {
 } from "./errors";
 import { entryOf, Lock, watched, type Grant } from "./locks";
 import {
-  checked,
   splitWork,
   type Abortable,
   type Data,
@@ -114,9 +113,10 @@ export class Election {
   ) {}
 
   /**
-   * Runs `work` in each term of `lead`. Ringfence's own outage and loss errors end only the term,
-   * as does any error after the term's loss. See `keepGoing` for the others. After `signal` has
-   * aborted, the call rejects with any error but that abort.
+   * Runs `work` in each term, until the signal aborts or the client is closed. Ringfence's own
+   * outage and loss errors end only the term, as does any error after the term's loss. See
+   * `keepGoing` for the others. After `signal` has aborted, the call rejects with any error but
+   * that abort.
    */
   async whileLeading(...args: Work<WhileLeadingOptions, Term, unknown>): Promise<void> {
     const [{ keepGoing = false, ...options }, work] = splitWork(args);
@@ -143,22 +143,6 @@ export class Election {
           }
         }
       }
-    } catch (error) {
-      campaign.fail(error);
-      throw error;
-    } finally {
-      campaign.end();
-    }
-  }
-
-  /**
-   * Yields a term whenever this candidate leads, until the signal aborts or the client is closed.
-   * The candidate resigns at the end of each round, and campaigns again through any outage.
-   */
-  async *lead(options: LeadOptions = {}): AsyncGenerator<Term, void> {
-    const campaign = new Campaign(this.name, checked(options));
-    try {
-      yield* this.terms(campaign, options, () => false);
     } catch (error) {
       campaign.fail(error);
       throw error;

@@ -73,15 +73,16 @@ test("a loss aborts the signal, fails each use, and rejects at the end", async (
   );
 });
 
-test("a candidate campaigns again after a loss, and resigns with the loop", async () => {
+test("a candidate campaigns again after a loss, and resigns at its stop", async () => {
   const election = client.election(name);
+  const stop = new AbortController();
   const tokens = [];
-  for await (const term of election.lead({ value: "starting" })) {
-    if (tokens.push(term.token) === 2) break;
+  await election.whileLeading({ value: "starting", signal: stop.signal }, async (term) => {
+    if (tokens.push(term.token) === 2) return stop.abort();
     await term.proclaim("ready");
     for await (const leader of election.observe()) if (String(leader?.value) === "ready") break;
     revoke(term);
-  }
+  });
   assert.ok(tokens[0] < tokens[1]);
   assert.equal(await election.leader(), null);
 });

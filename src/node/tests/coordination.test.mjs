@@ -82,7 +82,8 @@ test("bad input takes nothing", async () => {
   }
   const limited = (session) => session.lock("a", { maxHold: 1_000 });
   await assert.rejects(client.withSession(limited), { name: "RangeError", message: /session/ });
-  await assert.rejects(client.election("a").lead({ priority: -1 }).next(), RangeError);
+  const campaign = client.election("a").whileLeading({ priority: -1 }, () => {});
+  await assert.rejects(campaign, RangeError);
   await client.withLock("b", () =>
     assert.rejects(other.lockAll(["a", "b"], { ttl, timeout: 0 }), LockHeldError),
   );

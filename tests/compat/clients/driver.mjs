@@ -95,10 +95,11 @@ const jobs = {
     await client.withLock(name, { ttl, timeout: limit, signal }, (lock) => work(id, lock));
   },
   async lead({ id, name, ttl }) {
-    for await (const term of client.election(name).lead({ ttl })) {
+    const stop = new AbortController();
+    await client.election(name).whileLeading({ ttl, signal: stop.signal }, async (term) => {
       await work(id, term);
-      if (term.held) return;
-    }
+      if (term.held) stop.abort();
+    });
   },
   async once({ id, name, ttl, skip }) {
     const { signal } = (waits[id] = new AbortController());
