@@ -44,11 +44,10 @@ impl Expected {
             Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
             Bug::EachRestoreFounds => Some("restore-everywhere"),
             Bug::TicketTermIgnored => Some("late-batch"),
-            Bug::EarlierVersionTrusted => Some("late-batch-at-old-leader"),
             Bug::EveryCopyAdmitted => Some("repeated-batch"),
             Bug::SnapshotHidesTicket => Some("batch-in-snapshot"),
             Bug::MissingPlacementsIgnored => Some("batch-from-disk"),
-            Bug::UncheckedBatchCopied => Some("severed-at-old-leader"),
+            Bug::UncheckedBatchCopied => Some("severed-unchecked"),
             Bug::DiscardedEntryLost => Some("discarded-entry"),
             Bug::UnknownTakenAsUnsent => Some("discarded-batch"),
             Bug::PlainWriteImpatient => Some("slow-disks"),
@@ -59,7 +58,6 @@ impl Expected {
             Bug::AnyInstanceRepairs => Some("damaged-beside-other-instance"),
             Bug::FormerMembersRepair => Some("damaged-beside-former-members"),
             Bug::RepairIgnoresCommit => Some("damaged-beside-rollback"),
-            Bug::RepairAsJoin => Some("damaged-beside-old-sender"),
             Bug::RepairLoops => Some("damaged-twice"),
             Bug::ReadmissionsInTurn | Bug::BarrierAnnouncedBriefly => Some("damaged-pair"),
             Bug::RefusedOfferIgnored => Some("damaged-without-room"),
@@ -122,7 +120,6 @@ pub const EXPECTED: &[Expected] = expected! {
     EveryCopyAdmitted, Calm, true, ["scenario"];
     SnapshotHidesTicket, Calm, true, ["scenario"];
     MissingPlacementsIgnored, Calm, true, ["scenario"];
-    EarlierVersionTrusted, Calm, true, ["scenario"];
     CopyRefusalCounts, Fates, true, ["one_effect", "linearizable_keys"];
     UncheckedBatchCopied, Calm, true, ["scenario"];
     DiscardedEntryLost, Calm, true, ["scenario"];
@@ -137,7 +134,6 @@ pub const EXPECTED: &[Expected] = expected! {
     LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"];
     FrameReadTwice, Moments, false, ["watches", "one_effect"];
     LevelRaisedTooEarly, Storm, false, ["levels"];
-    LevelNotAsked, Default, false, ["levels"];
     AnewKeepsCreation, Default, false, ["transactions"];
     FirstKeyCompared, Default, false, ["transactions"];
     DeletedClaimHasNoHeir, Default, false, ["queue_order", "progress"];
@@ -163,7 +159,6 @@ pub const EXPECTED: &[Expected] = expected! {
     AnyInstanceRepairs, Calm, true, ["scenario"];
     FormerMembersRepair, Calm, true, ["scenario"];
     RepairIgnoresCommit, Calm, true, ["scenario"];
-    RepairAsJoin, Calm, true, ["scenario"];
     RepairLoops, Calm, true, ["scenario"];
     ReadmissionsInTurn, Calm, true, ["scenario"];
     BarrierAnnouncedBriefly, Calm, true, ["scenario"];

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use ringfence_client::Client;
 use ringfence_consensus::{AlarmKind, Membership as _};
-use ringfence_proto::{peer as pb, storage};
 use ringfence_raft::MemoryDisk;
-use ringfence_server::config::Settings;
 use tokio::time::sleep;
 
 use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, force_voter, said, same_state, until_true};
-use crate::world::{Kept, Setup, World, endpoint, member};
+use crate::world::{Kept, Setup, World, endpoint};
 
 /// The member that is damaged, unless the scenario damages several.
 const DAMAGED: u64 = 3;
@@ -143,29 +141,6 @@ pub(super) async fn rollback(world: World) -> Result<(), String> {
     world.mend_record(DAMAGED, flipped);
     world.boot(DAMAGED);
     world.on_client(ABOVE, same_state(world.servers())).await
-}
-
-/// A candidate of version 0.2, which knows no readmission, asks the waiting member for its vote.
-pub(super) async fn old_sender(world: World) -> Result<(), String> {
-    begin(&world).await?;
-    OTHERS.into_iter().for_each(|id| _ = world.kill(id, Kept::All));
-    world.damage_record(DAMAGED);
-    world.boot(DAMAGED);
-    alarm(&world, DAMAGED, AlarmKind::Damaged).await?;
-    let ask = async {
-        let address = format!("http://{}", member(DAMAGED).peer_address);
-        let mut peer = pb::peer_client::PeerClient::connect(address).await.map_err(|error| error.to_string())?;
-        let cluster = Settings::cluster_id_of("simulated");
-        let sender = Some(pb::Sender { cluster, node: 1, to: DAMAGED, ..pb::Sender::default() });
-        let vote = Some(storage::Vote { term: 99, node: 1, ..storage::Vote::default() });
-        let answer = peer.vote(pb::VoteRequest { sender, vote, ..pb::VoteRequest::default() }).await;
-        Ok(answer.err().map(|status| status.message().to_owned()))
-    };
-    if !world.on_client(ABOVE, ask).await?.is_some_and(|refusal| refusal.contains("were damaged")) {
-        return Err("a damaged member has taken part without its readmission".to_owned());
-    }
-    OTHERS.into_iter().for_each(|id| _ = world.boot(id));
-    expect_repair(&world, DAMAGED).await
 }
 
 /// A disk is damaged again on the day of its repair.

@@ -7,7 +7,6 @@
 use std::{pin::Pin, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
-use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::{Bug, bugs, seeded};
 
 use crate::{
@@ -238,18 +237,6 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::late_batch(world)),
     },
     Scenario {
-        name: "late-batch-at-old-leader",
-        about: "the same happens to a leader of an earlier version, which checks no tickets",
-        plan: || Plan { level: LEVEL_NEWEST - 1, ..default_timeouts(3) },
-        script: |world| Box::pin(write_fates::late_batch(world)),
-    },
-    Scenario {
-        name: "late-batch-after-rollback",
-        about: "the same happens to a leader that goes back to such a version meanwhile",
-        plan: || default_timeouts(3),
-        script: |world| Box::pin(write_fates::late_batch_after_rollback(world)),
-    },
-    Scenario {
         name: "repeated-batch",
         about: "a proxy delivers a forwarded write twice, and it takes effect once",
         plan: || default_timeouts(3),
@@ -280,10 +267,10 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(write_fates::refused_copy(world)),
     },
     Scenario {
-        name: "severed-at-old-leader",
-        about: "the connection to a leader of an earlier version breaks, and the follower sends no copy",
-        plan: || Plan { level: LEVEL_NEWEST - 1, ..default_timeouts(3) },
-        script: |world| Box::pin(write_fates::severed_at_old_leader(world)),
+        name: "severed-unchecked",
+        about: "the connection breaks under a write whose ticket names no term, and the follower sends no copy",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(write_fates::severed_unchecked(world)),
     },
     Scenario {
         name: "overwritten-entry",
@@ -344,12 +331,6 @@ pub const ALL: &[Scenario] = &[
         about: "a damaged member keeps the commits that the rolled-back others lack",
         plan: repairing,
         script: |world| Box::pin(damaged_disks::rollback(world)),
-    },
-    Scenario {
-        name: "damaged-beside-old-sender",
-        about: "a damaged member doesn't vote for a sender that knows no readmission",
-        plan: repairing,
-        script: |world| Box::pin(damaged_disks::old_sender(world)),
     },
     Scenario {
         name: "damaged-twice",

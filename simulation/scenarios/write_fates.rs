@@ -41,19 +41,9 @@ struct Roles {
 
 /// The batch is held up on its way, while its leader loses the lead and wins it again.
 pub(super) async fn late_batch(world: World) -> Result<(), String> {
-    hold_up_batch(world, |_, _| ()).await
-}
-
-/// Meanwhile that leader also goes back to a version that checks no tickets.
-pub(super) async fn late_batch_after_rollback(world: World) -> Result<(), String> {
-    hold_up_batch(world, World::go_back).await
-}
-
-async fn hold_up_batch(world: World, change_leader: fn(&World, u64)) -> Result<(), String> {
     let Roles { leader, sender, other } = roles(&world).await?;
     world.slow_link(Machine::Server(sender), Machine::Server(leader), LATE);
     let write = forward(&world, sender).await;
-    change_leader(&world, leader);
     world.heal_network();
     world.on_client(ABOVE, transfer(vec![leader], Some(other))).await?;
     world.on_client(ABOVE, serves(sender, DEADLINE)).await?;
@@ -123,10 +113,11 @@ pub(super) async fn refused_copy(world: World) -> Result<(), String> {
     succeeds_once(&world, write).await
 }
 
-/// The connection to a leader that checks no tickets breaks after the batch has committed. That
-/// leader would append a copy too.
-pub(super) async fn severed_at_old_leader(world: World) -> Result<(), String> {
+/// The connection breaks after a batch has committed whose ticket names no term. The leader would
+/// append a copy too.
+pub(super) async fn severed_unchecked(world: World) -> Result<(), String> {
     let sender = roles(&world).await?.sender;
+    world.hide_leader(sender);
     world.apply_time(sender, LATE / 2);
     let write = commit_and_sever(&world, sender).await;
     world.apply_time(sender, Duration::ZERO);

@@ -275,8 +275,8 @@ impl Schedule {
         }
     }
 
-    /// Starts some clusters at an older feature level, and upgrades most of those under load and
-    /// faults.
+    /// Starts some clusters at the last release's feature level, and upgrades most of those under
+    /// load and faults.
     pub(super) fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
         // The `moments` profile always starts at the newest feature level, because many of its rare
@@ -284,12 +284,8 @@ impl Schedule {
         if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
-        self.level = chance.within(1..LEVEL_NEWEST);
-        if matches!(self.profile, Profile::ZooKeeper | Profile::Redis) {
-            // Upgrade at once, since the servers may be too old for ZooKeeper's and Redis'
-            // protocols.
-            faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));
-        } else if chance.percent(85) {
+        self.level = LEVEL_NEWEST - 1;
+        if chance.percent(85) {
             let at = chance.within(QUIET_MS..self.millis().max(QUIET_MS + 1));
             let (down_ms, gap_ms) = (Ms(chance.log_uniform(50, 2000)), Ms(chance.log_uniform(50, 8000)));
             faults.push((When::At(at), Fault::Rolling { down_ms, gap_ms }));

@@ -244,8 +244,7 @@ impl Target for SimulatedTarget {
     }
 
     fn next_version(&self) -> u32 {
-        // If the last upgrade was interrupted, finish it first. An old cluster jumps straight to
-        // the newest level.
+        // If the last upgrade was interrupted, finish it first.
         (self.world.newest_level() + u32::from(!self.world.levels_differ())).max(LEVEL_NEWEST)
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ringfence_core::levels::LEVEL_TREE;
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -15,16 +14,12 @@ pub(super) const MACHINE: ClientId = 1;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Repeats `attempt` at each voter until the attempt returns true, and records whether that took
-/// less than `bound`. Does nothing if faults interrupted the upgrade to the feature level that the
-/// protocol needs.
+/// less than `bound`.
 pub(super) async fn serve_at_each_voter<F>(world: &World, what: &str, bound: Duration, attempt: fn(World, Server) -> F)
 where
     F: Future<Output = bool> + Send + 'static,
 {
     let recorder = world.recorder();
-    if !recorder.read(|history| history.entries.values().any(|entry| entry.level >= Some(LEVEL_TREE))) {
-        return;
-    }
     for server in world.servers() {
         let (from, there) = (recorder.now(), world.clone());
         let served = world.on_client(MACHINE, async move {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use madsim::{rand::random, runtime::NodeHandle, time::sleep};
-use ringfence_core::levels::LEVEL_ETCD;
 use ringfence_probes::messages::pass;
 use ringfence_server::server::Server;
 use ringfence_service::Service;
@@ -56,13 +55,12 @@ impl World {
     }
 
     /// Saves the handles of a server that has started, so that the world can call and inspect it.
-    pub(super) fn register_serving(&self, id: u64, server: &Server, level: u32) {
+    pub(super) fn register_serving(&self, id: u64, server: &Server) {
         let mut inner = self.inner();
         if let Some(machine) = inner.servers.get_mut(&id) {
             machine.node = Some(server.node().clone());
             machine.replica = Some(server.replica().clone());
-            let is_new_enough = level >= LEVEL_ETCD && machine.setup == Setup::Member;
-            machine.service = is_new_enough.then(|| server.service().clone());
+            machine.service = (machine.setup == Setup::Member).then(|| server.service().clone());
         }
     }
 }

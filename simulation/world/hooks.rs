@@ -4,7 +4,6 @@ use std::{rc::Rc, sync::Weak, time::Duration};
 
 use futures::channel::oneshot;
 use madsim::task::NodeId;
-use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::hooks::{self, Delivery, Happening, Message, Transit};
 
 use super::{
@@ -64,9 +63,8 @@ impl hooks::World for WorldHooks {
         world.inner().net.fate(from, message, now)
     }
 
-    fn runs_earlier_version(&self, server: u64) -> bool {
-        let Some(world) = self.world() else { return false };
-        world.inner().servers.get(&server).is_some_and(|server| server.has_gone_back || server.level < LEVEL_NEWEST)
+    fn misses_leader(&self, server: u64) -> bool {
+        self.world().is_some_and(|world| world.inner().servers.get(&server).is_some_and(|server| server.misses_leader))
     }
 
     fn transit(&self, from: NodeId, to: NodeId) -> Transit {

@@ -6,7 +6,6 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures::future::{join, select};
 use madsim::task::NodeId;
 use ringfence_consensus::{Consensus as _, Membership as _};
-use ringfence_core::levels::LEVEL_TREE;
 use ringfence_probes::{hit, hooks::Happening, marks, plant};
 use ringfence_raft::{DataPlace, MemoryDisk, Node};
 use ringfence_replica::Replica;
@@ -58,11 +57,9 @@ impl World {
         there.any(|(_, server)| server.level < newest)
     }
 
-    /// Makes a server treat tickets as version 0.6 does, which has the same feature level.
-    pub fn go_back(&self, id: u64) {
-        if let Some(server) = self.inner().servers.get_mut(&id) {
-            server.has_gone_back = true;
-        }
+    /// Makes a server forward its writes as it does before its leader's first append has arrived.
+    pub fn hide_leader(&self, id: u64) {
+        self.server(id, |server| server.misses_leader = true);
     }
 
     /// Makes a server support this feature level from its next start on.
@@ -335,9 +332,9 @@ impl World {
         settings.node.level = server.level;
         settings.node.self_repair = plan.repairs;
         settings.node.scrub_interval = Duration::from_secs(plan.repairs.into());
-        settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
+        settings.zookeeper.listen = plan.zookeeper.then(|| zookeeper_address(id));
         settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(3);
-        settings.redis.listen = (plan.redis && server.level >= LEVEL_TREE).then(|| redis_address(id));
+        settings.redis.listen = plan.redis.then(|| redis_address(id));
         server.setup.adjust(&mut settings);
         settings
     }
@@ -362,12 +359,11 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
             members: Default::default(),
         }),
     });
-    let level = settings.node.level;
     let server = match Server::start_with(replica, settings).await {
         Ok(server) => server,
         Err(error) => return world.exited(id, Some(format!("it doesn't start: {error}"))),
     };
-    world.register_serving(id, &server, level);
+    world.register_serving(id, &server);
     world.follow_repair(id, server.node());
     if !server.node().awaits_repair() {
         world.record_accepted_disk(id);

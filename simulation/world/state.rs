@@ -85,8 +85,8 @@ pub(super) struct ServerMachine {
     pub(super) setup: Setup,
     /// The newest feature level that the server supports from its next start on.
     pub(super) level: u32,
-    /// Whether it has gone back to a version that checks no tickets.
-    pub(super) has_gone_back: bool,
+    /// See [`World::hide_leader`](super::World::hide_leader).
+    pub(super) misses_leader: bool,
     /// The server's service, while it serves.
     pub(super) service: Option<Service>,
     /// The server's Raft node, while it serves.

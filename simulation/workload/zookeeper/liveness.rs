@@ -12,8 +12,7 @@ use crate::{
     world::World,
 };
 
-/// Checks at each voter that a new client can write within `bound`. Does nothing if faults
-/// interrupted the upgrade that ZooKeeper's protocol needs.
+/// Checks at each voter that a new client can write within `bound`.
 pub async fn liveness(world: &World, bound: Duration) {
     serve_at_each_voter(world, "a ZooKeeper client", bound, |world, server| async move {
         write(world.recorder(), server).await == Some(Answer::Done)

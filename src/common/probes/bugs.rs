@@ -98,8 +98,6 @@ bank! {
     SnapshotHidesTicket = "snapshot-hides-ticket",
     /// A follower takes a batch for lost although an entry without placements may have held it.
     MissingPlacementsIgnored = "missing-placements-ignored",
-    /// A follower relies on a leader of an earlier version to check its tickets.
-    EarlierVersionTrusted = "earlier-version-trusted",
     /// A follower takes "not the leader", in answer to a batch's copy, for the first one's fate.
     CopyRefusalCounts = "copy-refusal-counts",
     /// A follower sends a batch again to a leader that checks no tickets.
@@ -130,8 +128,6 @@ bank! {
     /// The leader raises the feature level although a member hasn't reported which level it
     /// supports.
     LevelRaisedTooEarly = "level-raised-too-early",
-    /// A member checks a write against its own feature level instead of the cluster's.
-    LevelNotAsked = "level-not-asked",
     /// A key that one command deletes and creates again keeps its creation revision.
     AnewKeepsCreation = "anew-keeps-creation",
     /// A comparison over a range checks only the first key.
@@ -183,8 +179,6 @@ bank! {
     FormerMembersRepair = "former-members-repair",
     /// A damaged member takes a snapshot that lacks a commit that its files show.
     RepairIgnoresCommit = "repair-ignores-commit",
-    /// A damaged member follows a sender that readmits nobody, as a joining member does.
-    RepairAsJoin = "repair-as-join",
     /// A member repairs itself however often its disk is damaged.
     RepairLoops = "repair-loops",
     /// The leader begins no readmission while another one is under way.

@@ -146,8 +146,8 @@ pub trait World {
     fn send_time(&self, _to: u64, _bytes: usize) -> Duration {
         Duration::ZERO
     }
-    /// Whether this server stands for one of an earlier version.
-    fn runs_earlier_version(&self, _server: u64) -> bool {
+    /// Whether a server acts as if its leader's first append hadn't arrived yet.
+    fn misses_leader(&self, _server: u64) -> bool {
         false
     }
     /// Reports that the current server is about to apply entries.
@@ -268,10 +268,10 @@ pub fn stamped(term: u64, clock_ms: u64) {
     ask(|world| world.stamped(term, clock_ms));
 }
 
-/// See [`World::runs_earlier_version`].
+/// See [`World::misses_leader`].
 #[must_use]
-pub fn runs_earlier_version(server: u64) -> bool {
-    ask(|world| world.runs_earlier_version(server))
+pub fn misses_leader(server: u64) -> bool {
+    ask(|world| world.misses_leader(server))
 }
 
 /// See [`World::confirmed`].

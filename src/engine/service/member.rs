@@ -155,8 +155,6 @@ impl Member {
     /// Checks a request against the cluster's feature level and all limits.
     pub(crate) async fn check(&self, request: &Request) -> Result<(), ServiceError> {
         let level = self.replica.level();
-        #[cfg(madsim)]
-        ringfence_probes::plant!(LevelNotAsked => let level = LEVEL_NEWEST);
         let Err(refusal) = check(request, level) else { return Ok(()) };
         if level >= LEVEL_NEWEST || check(request, LEVEL_NEWEST).is_err() {
             return Err(refusal.into());

@@ -266,8 +266,6 @@ impl Participation {
         // A leader that runs an older version can't readmit members. So a joining member accepts
         // that leader's log without readmission, as older versions did.
         let joins = self.joins && !self.is_returning;
-        #[cfg(madsim)]
-        ringfence_probes::plant!(RepairAsJoin => let joins = self.joins || self.is_returning);
         if self.is_new() && joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());

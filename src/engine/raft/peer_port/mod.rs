@@ -1,8 +1,6 @@
 //! The port on which this member answers the others.
 
 pub mod copies;
-#[cfg(madsim)]
-mod earlier_version;
 mod early_commit;
 mod links;
 pub mod listen;
