@@ -20,6 +20,7 @@ use parking_lot::RwLock;
 use ringfence_core::{
     Entry, Outcome, Refusal, Revision, State,
     access::{InForce, InForceAnswer},
+    levels::LEVEL_INSTANCE,
     query::{Memory, MemoryAnswer, Query, Stats, StatsAnswer},
     spill::SpilledBatch,
 };
@@ -219,6 +220,12 @@ impl Replica {
     /// The cluster's instance id; 0 until this member has applied the entry that sets it.
     pub fn instance(&self) -> u64 {
         self.instance.load(Ordering::Acquire)
+    }
+
+    /// Whether the cluster was just founded or restored, and still waits for its instance id. An
+    /// old cluster below `LEVEL_INSTANCE` has no id either.
+    pub fn is_new(&self) -> bool {
+        self.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&self.level())
     }
 
     /// The state's running hash.

@@ -123,7 +123,13 @@ impl Member {
     /// take part in the cluster.
     pub(crate) async fn catch_up(&self) -> Result<(), ServiceError> {
         self.taking_part().await?;
-        Ok(self.reader.linearizable().await?)
+        self.reader.linearizable().await?;
+        self.served().await
+    }
+
+    /// Waits until the cluster has the instance id and the level that a linearizable read needs.
+    pub(crate) async fn served(&self) -> Result<(), ServiceError> {
+        self.proposer.opened().await.map_err(|_| ReadError::NoLeader.into())
     }
 
     /// Resolves when this member stops or has lacked its quorum beyond the running call's
@@ -144,7 +150,9 @@ impl Member {
     /// Runs a check of the local state. If the check fails, catches up with the cluster and runs
     /// the check again. In a new cluster, it waits for the entry that may turn roles on.
     pub(crate) async fn confirm<T>(&self, check: impl Fn() -> Result<T, ServiceError>) -> Result<T, ServiceError> {
-        self.proposer.opened().await?;
+        if self.replica.is_new() {
+            self.proposer.opened().await?;
+        }
         if let Ok(passed) = check() {
             return Ok(passed);
         }
@@ -154,6 +162,7 @@ impl Member {
 
     /// Checks a request against the cluster's feature level and all limits.
     pub(crate) async fn check(&self, request: &Request) -> Result<(), ServiceError> {
+        self.proposer.opened().await?;
         let level = self.replica.level();
         let Err(refusal) = check(request, level) else { return Ok(()) };
         if level >= LEVEL_NEWEST || check(request, LEVEL_NEWEST).is_err() {
@@ -161,11 +170,6 @@ impl Member {
         }
         // The cluster may have raised its level without this member knowing yet.
         self.reader.linearizable().await?;
-        if self.replica.level() == 0 {
-            // The cluster is new. Its leader raises the level at once, which creates revision 1, so
-            // wait for that revision.
-            let _ = self.reader.at_least(1).await;
-        }
         Ok(check(request, self.replica.level())?)
     }
 }

@@ -256,7 +256,7 @@ async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible 
 async fn report_exposure(server: &Server, settings: &Settings) {
     let replica = server.replica();
     // A new cluster closes with the entry that gives it its instance id.
-    while ringfence_service::levels::is_new(replica) {
+    while replica.is_new() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let is_enforced = replica.rules().enforced;

@@ -7,13 +7,19 @@ use std::{
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
-    TestCluster,
+    TestCluster, binaries,
     cli::Cli,
     raw::text,
+    wait::until,
     zookeeper::{Zk, get},
 };
+use ringfence_proto::v1::ClusterPromoteRequest;
+use ringfence_raft::DataPlace;
+use ringfence_server::{Server, config::Settings};
 use ringfence_zookeeper_wire::{Request, Response};
 use serde_json::{Value, json};
+
+use crate::common::add_learner_request;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -36,13 +42,18 @@ fn one_node(name: &str) -> TestCluster {
     TestCluster::prepare(Cluster::builder().name(name).nodes(1).zookeeper().setting("snapshot_entries", 100))
 }
 
-async fn started_on_directory(commit: &str) -> TestCluster {
-    let cluster = one_node("released");
+/// Gives member 1 the sample's directory.
+fn unpack(commit: &str, cluster: &TestCluster) {
     let home = cluster.node(1).data().parent().unwrap();
     let mut unpack = Command::new("python3");
     let unpacked =
         unpack.args(["-m", "tarfile", "-e"]).arg(stored(commit, "member.tar.gz")).arg(home).output().unwrap();
     assert!(unpacked.status.success(), "{unpacked:?}");
+}
+
+async fn started_on_directory(commit: &str) -> TestCluster {
+    let cluster = one_node("released");
+    unpack(commit, &cluster);
     cluster.revive(1).await;
     cluster
 }
@@ -204,5 +215,61 @@ async fn a_lock_history() {
         let history = Cli::of(&cluster).object(&["lock", "history", "lost"]).await;
         let hold = &history["holds"][0];
         assert!(hold["token"] == token && hold["ended"] == ended && hold.to_string().contains(holder), "{history}");
+    }
+}
+
+/// Grows a sample to three stopped voters. Servers in this process stand in for its release, and
+/// keep the cluster at `level`.
+async fn grown(commit: &str, level: u32) -> TestCluster {
+    let cluster = TestCluster::prepare(TestCluster::steady(3).name("released"));
+    unpack(commit, &cluster);
+    let (code, said) =
+        binaries::run_server(&["readdress", "--config", cluster.node(1).config().to_str().unwrap()]).await;
+    assert_eq!(code, Some(0), "{said}");
+    let mut servers = Vec::new();
+    for node in cluster.nodes() {
+        let [client, peer] = [node.client_address(), node.peer_address()].map(|address| address.parse().unwrap());
+        let mut settings = Settings::new("released", node.id(), client, peer, DataPlace::Directory(node.data().into()));
+        settings.join = true;
+        settings.node.level = level;
+        servers.push(Server::start(settings).await.unwrap());
+    }
+    for id in [2, 3] {
+        let learner = add_learner_request(&cluster, id);
+        until("a learner", async || cluster.raw(1).cluster.add_learner(learner.clone()).await).await;
+        let voter = ClusterPromoteRequest { node_id: id, ..Default::default() };
+        until("a voter", async || cluster.raw(1).cluster.promote(voter).await).await;
+    }
+    for id in cluster.ids() {
+        cluster.until_status(id, "the sample's level", |status| status.cluster_level == level).await;
+    }
+    futures::future::join_all(servers.iter().map(Server::stop)).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_of_three_old_members_rise_to_level_5_and_no_further() {
+    for (commit, level, token) in [(LEVEL_1, 1, 70), (LEVEL_4, 4, 128), (VERSION_0_8, 5, 124)] {
+        let cluster = grown(commit, level).await;
+        cluster.spawn([2]);
+        cluster.until_status(2, "the replayed log", |status| status.cluster_level == level).await;
+        let stale = Cli::plain(&cluster.node(2).endpoint()).objects(&["kv", "list", "--stale"]).await;
+        assert_same_keys(commit, &stale);
+
+        cluster.spawn([1]);
+        for id in [1, 2] {
+            cluster.wait_node(id).await.unwrap();
+            let status = cluster.raw(id).status().await.unwrap();
+            assert_eq!(status.cluster_level, 5, "{commit}: the silent member may run version 0.8");
+            let mut node = cluster.raw(id);
+            assert!(until("a read", async || node.owns("held", token).await).await);
+            let session = until("a session", async || node.open(60_000).await).await;
+            let name = format!("fresh {id}");
+            assert!(until("a lock", async || node.try_lock(&name, session).await).await.token > token);
+        }
+
+        cluster.revive(3).await;
+        cluster.level().await;
+        assert!(until("a read", async || cluster.raw(3).owns("held", token).await).await);
     }
 }

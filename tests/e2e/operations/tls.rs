@@ -191,7 +191,7 @@ async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Resul
         None => Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy(),
     };
     let request = StatusRequest {
-        sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, ..Sender::default() }),
+        sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, disk: 2, ..Sender::default() }),
         ..StatusRequest::default()
     };
     within("an answer of the peer port", PeerClient::new(channel).status(request)).await.map(drop)

@@ -1,7 +1,12 @@
-//! Operators see which version and commit each member runs.
+//! Operators see which version and commit each member runs, and which members are too old.
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, http};
+use ringfence_harness::{TestCluster, binaries, http, wait::poll};
+use ringfence_proto::{
+    peer::{AppendRequest, Sender, peer_client::PeerClient},
+    storage::Vote,
+};
+use ringfence_server::config::Settings;
 
 #[tokio::test]
 async fn status_and_metrics_name_the_build_of_the_program() {
@@ -17,4 +22,29 @@ async fn status_and_metrics_name_the_build_of_the_program() {
     let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     let series = format!("ringfence_build_info{{version={version:?},commit={:?}}} 1", commit.unwrap_or_default());
     assert!(figures.contains(&series), "{figures}");
+}
+
+#[tokio::test]
+async fn a_member_follows_no_leader_before_0_8_and_says_so() {
+    let cluster = TestCluster::of(Cluster::builder().name("rolled").nodes(3).http()).await;
+    cluster.kill([2, 3]).await;
+    let node = cluster.node(1);
+    let mut peer = PeerClient::connect(format!("http://{}", node.peer_address())).await.unwrap();
+    let heartbeat = |node, disk, has_checked_call| AppendRequest {
+        sender: Some(Sender { cluster: Settings::cluster_id_of("rolled"), node, to: 1, disk, ..Sender::default() }),
+        vote: Some(Vote { term: 1000, node, committed: true }),
+        has_checked_call,
+        ..AppendRequest::default()
+    };
+    // Member 2 is below feature level 5, and member 3 is of version 0.7.
+    for (id, old) in [(2, heartbeat(2, 0, true)), (3, heartbeat(3, 7, false))] {
+        let words = format!("member {id} runs a version before 0.8");
+        let readiness = async || {
+            let refusal = peer.append(old.clone()).await.unwrap_err();
+            assert!(refusal.message().contains(&words), "{refusal}");
+            http::ask(node.http_address().unwrap(), "GET", "/readyz").await.unwrap()
+        };
+        poll(&words, readiness, |answer| answer.code == 503 && answer.body.contains(&words)).await;
+    }
+    peer.append(heartbeat(3, 7, true)).await.unwrap();
 }

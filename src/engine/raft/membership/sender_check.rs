@@ -1,8 +1,13 @@
-//! Refuses messages that come from another cluster or are addressed to another member, before Raft
-//! sees them. A message can also show that this member's disk was replaced.
+//! Refuses messages that come from another cluster or too old a version, or are addressed to
+//! another member, before Raft sees them. A message can also show that this member's disk was
+//! replaced.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use parking_lot::Mutex;
 use ringfence_consensus::AlarmKind;
 use ringfence_proto::{peer as pb, storage::DiskRecord};
 use tonic::Status;
@@ -14,8 +19,8 @@ use crate::{
     storage::{disk_records::DiskRecords, identity::InstanceId},
 };
 
-/// How long the alarm about a member of another cluster instance stays raised after the last
-/// contact with that member. Members contact each other twice a second.
+/// How long this member reports one of another cluster instance, or of too old a version, after the
+/// last contact with it. Members contact each other twice a second.
 const ALARM_LASTS: Duration = Duration::from_secs(10);
 
 /// Checks the senders of messages.
@@ -33,6 +38,8 @@ pub struct Admission {
     pub alarms: Alarms,
     /// Refuses entries that contradict this member's committed ones.
     pub foreign_history: ForeignHistory,
+    /// The last member that was refused for its version, and when.
+    pub outdated: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Admission {
@@ -45,6 +52,11 @@ impl Admission {
         let sender = self.check_names(sender)?;
         if let Some(message) = self.other_instance(sender.node, sender.instance) {
             return Err(Status::failed_precondition(message));
+        }
+        // Versions below feature level 5 have no disk ids. This member can't work beside
+        // them, because it serves only from that level on.
+        if sender.disk == 0 {
+            return Err(self.refuse_outdated(sender.node));
         }
         let founding = self.instance.founding();
         if founding != sender.founding && founding != 0 && sender.founding != 0 {
@@ -59,6 +71,21 @@ impl Admission {
             return Err(Status::failed_precondition("the sender knows another disk of this member"));
         }
         Ok(())
+    }
+
+    /// Returns the refusal for a member whose version is too old, and reports that member.
+    pub fn refuse_outdated(&self, member: u64) -> Status {
+        let message = format!("member {member} runs a version before 0.8: upgrade all members to 0.8 first");
+        if self.outdated().is_none() {
+            tracing::error!("{message}");
+        }
+        *self.outdated.lock() = Some((member, Instant::now()));
+        Status::failed_precondition(message)
+    }
+
+    /// Returns a member that was just refused for its version.
+    pub fn outdated(&self) -> Option<u64> {
+        self.outdated.lock().filter(|(_, at)| at.elapsed() < ALARM_LASTS).map(|(member, _)| member)
     }
 
     /// Whether the sender doesn't know its instance yet, although this member does. Its records of

@@ -296,7 +296,12 @@ impl Link {
             disks.merge(&answer.missed_disks);
             return Err(rpc_error(Status::aborted("this member didn't know of a replaced disk")));
         }
-        // A member of an earlier version votes even though its disk was replaced.
+        // A leader raises the feature level to 5 without asking, so its majority must support that
+        // level. Versions below it have no disk ids.
+        if answer.disk == 0 {
+            return Err(rpc_error(Status::failed_precondition("the member runs a version before 0.8")));
+        }
+        // The member may not know yet that its disk was replaced.
         if disks.is_replaced(self.target, answer.disk, answer.last.as_ref().map(codec::log_id_from)) {
             return Err(rpc_error(Status::aborted("the member runs on a disk that was replaced")));
         }

@@ -336,10 +336,11 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
 pub async fn network() -> Network {
     let disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
     let participation = Participation::open(&disk, false).await.unwrap();
+    let disks = crate::storage::disk_records::DiskRecords::open(&disk).await;
     Network {
         alarms: crate::alarms::Alarms::default(),
-        disks: crate::storage::disk_records::DiskRecords::open(&disk).await,
-        pool: Pool::new(CLUSTER, 1, Default::default()),
+        pool: Pool::new(CLUSTER, 1, Default::default()).with_ids(Default::default(), disks.clone()),
+        disks,
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
         notices: Default::default(),

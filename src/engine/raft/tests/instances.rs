@@ -67,14 +67,15 @@ async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
     let plan = Plan::in_memory(1);
     let nodes = lone_founder(&plan, 7).await;
     let pool = Pool::new(CLUSTER, 2, Default::default());
+    let sender = Sender { disk: 2, ..pool.sender(1) };
     let mut client = pool.client(&plan.member(1).peer_address, Lane::Forward).unwrap();
     let record = DiskRecord { node: 1, disk: 1, since: Some(LogId { term: 100, node: 2, index: 100 }) };
     let status = |instance| StatusRequest {
-        sender: Some(Sender { instance, to_disk: Some(record), ..pool.sender(1) }),
+        sender: Some(Sender { instance, to_disk: Some(record), ..sender }),
         ..StatusRequest::default()
     };
     assert!(client.status(status(0)).await.is_err());
-    assert!(client.share_disks(ShareDisksRequest { sender: Some(pool.sender(1)), disks: vec![record] }).await.is_err());
+    assert!(client.share_disks(ShareDisksRequest { sender: Some(sender), disks: vec![record] }).await.is_err());
     assert_eq!(alarms(&nodes[0]), []);
     client.status(status(7)).await.unwrap();
     assert_eq!(alarms(&nodes[0]), [AlarmKind::Quarantined]);

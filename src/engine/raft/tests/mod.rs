@@ -20,6 +20,7 @@ mod level_4_samples;
 mod log_model;
 mod log_retention;
 mod member_removal;
+mod old_voter;
 mod purge_races;
 mod stall;
 mod startup;

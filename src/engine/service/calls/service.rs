@@ -172,7 +172,8 @@ impl Service {
                     let span = self.principal.span();
                     let confirmed = self.member().reader.linearizable().await;
                     span.into_iter().for_each(TraceSpan::record_read);
-                    confirmed.map_err(|error| self.member().explain(error))
+                    confirmed.map_err(|error| self.member().explain(error))?;
+                    self.member().served().await
                 }
             }
         })

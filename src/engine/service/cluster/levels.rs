@@ -5,6 +5,9 @@
 //! their levels. All members must answer, including learners, because a silent member may run an
 //! older version. If a member is added meanwhile and doesn't support the new level, that member
 //! stops and logs which version to install.
+//!
+//! No member serves below [`LEVEL_SERVED_MIN`], so a leader raises an older cluster that far even if
+//! members are silent. Raft counts only the votes of members that support that level.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -13,7 +16,7 @@ use ringfence_consensus::{AlarmKind, Membership};
 use ringfence_core::{
     Command, Revision,
     access::AccessChange,
-    levels::{LEVEL_ACCESS, LEVEL_INSTANCE},
+    levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE},
 };
 use ringfence_replica::{Replica, Stopping};
 use tokio::time::{Instant, sleep};
@@ -21,17 +24,19 @@ use tokio::time::{Instant, sleep};
 use super::{alarms, exposure::Exposure};
 use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 
+/// Writes and linearizable reads wait until this member has applied this level.
+pub const LEVEL_SERVED_MIN: u32 = LEVEL_CALLS;
+
 /// How often the leader polls the members. Upgrades take minutes, so polling faster gains nothing.
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// The polling interval in a new cluster, whose members may not answer yet. It is short because
 /// clients' writes are held back until the level is raised.
 const POLL_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
-/// The longest that a new cluster holds back writes while it has a leader but no instance id yet.
-/// The limit matters if a founding member stops right away: the id isn't set until that member
-/// returns, and the other members must serve clients meanwhile. A member that strangers can reach
-/// waits without a limit.
-const INSTANCE_PATIENCE: Duration = Duration::from_secs(3);
+/// How long the leader of a new cluster waits for a silent founder, before it begins at
+/// [`LEVEL_SERVED_MIN`]. If strangers can reach a member that answers, it waits without a limit,
+/// because closing needs a higher level.
+const FOUNDER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// How a new cluster begins.
 pub struct Beginning {
@@ -44,14 +49,14 @@ pub struct Beginning {
 
 /// A summary of the members' answers.
 struct Common {
-    /// The highest level that all support.
-    level: u32,
+    /// The highest level that all support; `None` if a required member is silent.
+    level: Option<u32>,
     /// Strangers can reach one of them.
     is_exposed: bool,
 }
 
-/// Returns the task that raises the level. In a new cluster, the task holds back clients' writes
-/// until the instance id is set.
+/// Returns the task that raises the level. It holds back clients' writes until the cluster has its
+/// instance id and [`LEVEL_SERVED_MIN`].
 pub fn run(
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
@@ -62,7 +67,7 @@ pub fn run(
     let opening = proposer.hold_writes();
     async move {
         let opens = async {
-            await_instance(&*node, &replica, beginning.exposure).await;
+            until_served(&*node, &replica).await;
             opening.stop();
         };
         tokio::select! {
@@ -73,48 +78,55 @@ pub fn run(
     }
 }
 
-/// Whether the cluster is new, which means that it still waits for its instance id. A cluster at a
-/// level below `LEVEL_INSTANCE` has no id either, but doesn't count as new.
-pub fn is_new(replica: &Replica) -> bool {
-    replica.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&replica.level())
+/// The lowest level at which this member serves. Tests imitate versions that support less.
+fn level_min(node: &dyn Membership) -> u32 {
+    node.level().min(LEVEL_SERVED_MIN)
 }
 
-/// Waits until the cluster has its instance id. Gives up if the id isn't going to be set soon.
-async fn await_instance(node: &dyn Membership, replica: &Replica, exposure: Exposure) {
-    let mut led_since = None;
-    while node.level() >= LEVEL_INSTANCE && is_new(replica) {
-        led_since = node.leadership().leader.map(|_| led_since.unwrap_or_else(Instant::now));
-        if exposure.clients.is_none() && led_since.is_some_and(|since| since.elapsed() >= INSTANCE_PATIENCE) {
+/// Waits until this member has applied the instance id and [`LEVEL_SERVED_MIN`].
+pub(super) async fn until_served(node: &dyn Membership, replica: &Replica) {
+    loop {
+        let applied = replica.applied();
+        if replica.level() >= level_min(node) && !replica.is_new() {
             return;
         }
-        let _ = tokio::time::timeout(POLL_EVERY_WHEN_NEW, replica.wait_applied(replica.applied() + 1)).await;
+        let _ = tokio::time::timeout(POLL_EVERY_WHEN_NEW, replica.wait_applied(applied + 1)).await;
     }
 }
 
 async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, beginning: &Beginning) {
     let Beginning { never_ran, first_revision, exposure } = beginning;
-    let (mut seen, mut has_warned) = (node.leadership(), false);
+    let (mut seen, mut has_warned, mut polled_since) = (node.leadership(), false, None);
     loop {
+        let is_urgent = replica.is_new() || replica.level() < level_min(node);
         tokio::select! {
             biased;
             // A new leader polls the members at once, so that a new cluster's level is raised
             // without delay.
-            now = node.leadership_changed(&seen) => seen = now,
-            () = sleep(if is_new(replica) { POLL_EVERY_WHEN_NEW } else { POLL_EVERY }) => {}
+            now = node.leadership_changed(&seen) => (seen, polled_since) = (now, None),
+            () = sleep(if is_urgent { POLL_EVERY_WHEN_NEW } else { POLL_EVERY }) => {}
         }
         if !seen.is_me {
             continue;
         }
-        let level = replica.level();
-        let is_optional = |id| level == 0 && never_ran.contains(&id);
-        let answers = if level < node.level() { common(node, is_optional).await } else { None };
-        let is_exposed = answers.as_ref().is_some_and(|answers| answers.is_exposed) || exposure.clients.is_some();
-        let common = answers.map_or(level, |answers| answers.level);
+        let (level, is_new) = (replica.level(), replica.is_new());
+        // Earlier versions served at level 0 beside a silent founder.
+        let is_founding = level == 0 && replica.revision() == 0;
+        let since = *polled_since.get_or_insert_with(Instant::now);
+        let answers = match level >= node.level() || (level < level_min(node) && !is_founding) {
+            true => Common { level: None, is_exposed: false },
+            false => common(node, |id| is_founding && never_ran.contains(&id)).await,
+        };
         // A restored cluster is new too, and its restore may have been given other addresses.
-        let can_close = level == 0 || (level >= LEVEL_ACCESS && is_new(replica) && !replica.rules().enforced);
-        let closes = can_close && is_exposed;
+        let can_close = is_founding || (level >= LEVEL_ACCESS && is_new && !replica.rules().enforced);
+        let closes = can_close && (answers.is_exposed || exposure.clients.is_some());
+        let common = match answers.level {
+            Some(common) => common,
+            None if is_founding && (closes || since.elapsed() < FOUNDER_PATIENCE) => continue,
+            None => level.max(level_min(node)),
+        };
         if closes && common < LEVEL_ACCESS {
-            if common > 0 && !std::mem::replace(&mut has_warned, true) {
+            if !std::mem::replace(&mut has_warned, true) {
                 tracing::error!("a new cluster begins closed, and a founder is too old for that: upgrade it");
             }
             continue;
@@ -131,11 +143,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
         }
         requests.extend(closes.then(|| Command::ChangeAccess(AccessChange::Enforce(true)).into()));
         if common > level {
-            tracing::info!(
-                from = level,
-                to = common,
-                "all members support a higher level: raising the cluster's feature level"
-            );
+            tracing::info!(from = level, to = common, "raising the cluster's feature level");
         }
         // If this fails, the next poll tries again.
         if let Err(error) = proposer.propose_here(requests, &[], None).await {
@@ -144,22 +152,23 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
     }
 }
 
-/// Asks the other members. Returns `None` if a required member doesn't answer.
-async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<Common> {
+/// Asks the other members.
+async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Common {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);
     let mut answers: FuturesUnordered<_> =
         others.map(|other| async move { (other.id, node.forward_status(other.id, STATUS_TIMEOUT).await) }).collect();
-    let mut common = Common { level: node.level(), is_exposed: false };
+    let mut common = Common { level: Some(node.level()), is_exposed: false };
     while let Some((id, answer)) = answers.next().await {
         if answer.is_err() && is_optional(id) {
             continue;
         }
         #[cfg(madsim)]
         ringfence_probes::plant!(LevelRaisedTooEarly if answer.is_err() => continue);
-        let status = answer.ok()?;
-        common.level = common.level.min(status.level);
-        common.is_exposed |= alarms::has(&status, AlarmKind::Open);
+        // A member that is still starting reports no level.
+        let status = answer.ok().filter(|status| status.level > 0);
+        common.level = common.level.zip(status.as_ref()).map(|(level, status)| level.min(status.level));
+        common.is_exposed |= status.is_some_and(|status| alarms::has(&status, AlarmKind::Open));
     }
-    Some(common)
+    common
 }

@@ -23,6 +23,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::levels::{LEVEL_SERVED_MIN, until_served};
 use crate::reader::{ReadError, Reader};
 
 const BACK_OFF: Duration = Duration::from_millis(100);
@@ -49,6 +50,11 @@ pub enum NotReady {
     /// The member applies none of its leader's entries. The field is the alarm's message.
     #[error("{0}")]
     NothingCommits(String),
+    #[error("member {0} runs a version before 0.8: go back, and upgrade all members to 0.8 first")]
+    Outdated(u64),
+    /// The cluster is new, or its leader is of version 0.8 and waits for a silent member.
+    #[error("this member serves from feature level {LEVEL_SERVED_MIN}, and the leader hasn't raised it from {0} yet")]
+    Level(u32),
     /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]
     NoLeader,
@@ -106,13 +112,19 @@ impl Readiness {
         if self.node.held_up().now_or_never().is_some() {
             return Err(NotReady::DiskStalls);
         }
+        if let Some(old) = status.outdated_member.filter(|old| status.leader.is_none_or(|leader| leader == *old)) {
+            return Err(NotReady::Outdated(old));
+        }
         if status.leader.is_none() {
             return Err(NotReady::NoLeader);
         }
         if !self.is_caught_up() {
+            let applied = self.replica.applied();
+            let level = self.replica.level();
             return Err(match self.committed.load(Ordering::Acquire) {
                 0 => NotReady::Asking,
-                committed => NotReady::CatchingUp { applied: self.replica.applied(), committed },
+                committed if applied >= committed && level < LEVEL_SERVED_MIN => NotReady::Level(level),
+                committed => NotReady::CatchingUp { applied, committed },
             });
         }
         let standstill = status.alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::NothingCommits);
@@ -156,6 +168,7 @@ impl Readiness {
         };
         self.committed.store(committed, Ordering::Release);
         self.replica.wait_applied(committed).await;
+        until_served(&*self.node, &self.replica).await;
         self.caught_up.store(true, Ordering::Release);
         self.caught_up_now.notify_waiters();
         tracing::info!(committed, "caught up with what was committed before the start");
