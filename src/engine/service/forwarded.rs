@@ -12,7 +12,7 @@ use ringfence_proto::{
 use crate::{
     cluster::status::AccountSlot,
     observe::timeline::History,
-    proposer::{Proposer, WriteError, withdrawals::disarm_unsafe_withdrawals},
+    proposer::{Proposer, WriteError},
     reader::{ReadError, Reader},
 };
 
@@ -35,11 +35,10 @@ impl Forwarded {
 impl Forwards for Forwarded {
     async fn propose(
         &self,
-        mut requests: Vec<Request>,
+        requests: Vec<Request>,
         traces: Vec<String>,
         ticket: Option<Ticket>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
-        disarm_unsafe_withdrawals(&mut requests);
         self.proposer.propose_here(requests, &traces, ticket).await.map_err(|error| match error {
             WriteError::NoLeader
             | WriteError::Delayed

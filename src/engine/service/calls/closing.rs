@@ -2,10 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ringfence_core::{
-    Command, JobOutcome, Refusal, Reply, Request, RequestId, SessionId,
-    levels::{LEVEL_ETCD, LEVEL_OUTCOMES},
-};
+use ringfence_core::{Command, JobOutcome, Refusal, Reply, Request, RequestId, SessionId, levels::LEVEL_OUTCOMES};
 
 use super::{
     service::Service,
@@ -38,16 +35,14 @@ impl Service {
     /// Writes like [`Service::write`] without an id, and puts the statement into the log.
     pub async fn write_with<W: Write>(&self, write: W, statement: impl Into<Statement>) -> Result<W::Reply> {
         let Statement { remark, outcome } = statement.into();
-        // Members below this level couldn't decode a remark.
-        let has_level = || self.member().replica.level() >= LEVEL_ETCD;
-        if remark.is_some() && !has_level() {
+        if outcome.is_some() && self.level() < LEVEL_OUTCOMES {
             // After an outage, this member may have yet to replay its log.
             self.catch_up().await?;
         }
         // A release must not fail over its outcome while the cluster is upgraded.
         let outcome = outcome.filter(|_| self.level() >= LEVEL_OUTCOMES);
         let request = Request { outcome, ..write.command().into() };
-        let reply = match remark.filter(|_| has_level()) {
+        let reply = match remark {
             Some(remark) => self.execute_with(vec![self.accept(request).await?], &remark).await,
             None => self.submit(request, None).await,
         };

@@ -11,13 +11,7 @@ use ringfence_core::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    Interest, Service, ServiceError, Until,
-    access::authorization::Principal,
-    fake::*,
-    proposer::withdrawals::{disarm_unsafe_withdrawals, release_of},
-    reader::ReadError,
-};
+use crate::{Interest, Service, ServiceError, Until, access::authorization::Principal, fake::*, reader::ReadError};
 
 const NAME: &str = "lock";
 
@@ -31,11 +25,7 @@ struct HeldLock {
 
 impl HeldLock {
     fn new() -> Self {
-        Self::at_level(LEVEL_CALLS)
-    }
-
-    fn at_level(level: u32) -> Self {
-        let (cluster, service) = service_at(level);
+        let (cluster, service) = service_at(LEVEL_CALLS);
         // The TTL is longer than any test takes.
         cluster.apply([open(1, 3_600_000), open(2, 3_600_000), Command::Claim(claim(1, 1))]);
         Self { cluster, service }
@@ -204,16 +194,14 @@ async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session
 
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_copy_leaves_the_claim_to_the_other_copy() {
-    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
-        for (attempts, abandoned) in [([1, 1], 0), ([1, 1], 1), ([ATTEMPT_DRAWN, u64::MAX], 1)] {
-            let held = HeldLock::at_level(level);
-            let mut copies = Vec::from(attempts.map(|attempt| held.ask(attempt)));
-            until("both copies wait", || held.claims() == 3).await;
-            copies.remove(abandoned).abort();
-            sleep(Duration::from_secs(1)).await;
-            held.cluster.done(close(1)).await;
-            assert!(timeout(PATIENCE, copies.remove(0)).await.unwrap().unwrap().unwrap().owner);
-        }
+    for (attempts, abandoned) in [([1, 1], 0), ([1, 1], 1), ([ATTEMPT_DRAWN, u64::MAX], 1)] {
+        let held = HeldLock::new();
+        let mut copies = Vec::from(attempts.map(|attempt| held.ask(attempt)));
+        until("both copies wait", || held.claims() == 3).await;
+        copies.remove(abandoned).abort();
+        sleep(Duration::from_secs(1)).await;
+        held.cluster.done(close(1)).await;
+        assert!(timeout(PATIENCE, copies.remove(0)).await.unwrap().unwrap().unwrap().owner);
     }
 }
 
@@ -232,31 +220,17 @@ async fn an_unnumbered_copy_that_gives_up_spares_an_earlier_call_that_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
-    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
-        for late in [1, 2, ATTEMPT_DRAWN] {
-            let held = HeldLock::at_level(level);
-            held.cluster.done(close(1)).await;
-            let granted = held.ask(1).await.unwrap().unwrap();
-            held.cluster.fake.proposal_permits.forget_permits(PLENTY);
-            let copy = held.ask(late);
-            sleep(Duration::from_millis(100)).await;
-            copy.abort();
-            held.cluster.fake.proposal_permits.add_permits(PLENTY);
-            sleep(Duration::from_secs(1)).await;
-            assert_eq!((held.claims(), held.queue().owners), (3, vec![granted]));
-        }
-    }
-}
-
-#[tokio::test]
-async fn the_leader_disarms_an_older_members_withdrawal_but_not_its_requeue() {
-    for late in [claim(1, 1), claim(1, ATTEMPT_DRAWN)] {
-        let held = HeldLock::at_level(LEVEL_CALLS - 1);
-        held.cluster.done(Command::Claim(late.clone())).await;
-        let mut requests = vec![release_of(&late), Command::Claim(late.clone()).into(), release_of(&late)];
-        disarm_unsafe_withdrawals(&mut requests);
-        let replies = held.cluster.proposer.propose(requests).await.unwrap();
-        assert!(matches!(replies[..], [Ok(_), Ok(_), Err(_)]), "{replies:?}");
+    for late in [1, 2, ATTEMPT_DRAWN] {
+        let held = HeldLock::new();
+        held.cluster.done(close(1)).await;
+        let granted = held.ask(1).await.unwrap().unwrap();
+        held.cluster.fake.proposal_permits.forget_permits(PLENTY);
+        let copy = held.ask(late);
+        sleep(Duration::from_millis(100)).await;
+        copy.abort();
+        held.cluster.fake.proposal_permits.add_permits(PLENTY);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!((held.claims(), held.queue().owners), (3, vec![granted]));
     }
 }
 

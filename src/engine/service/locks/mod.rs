@@ -38,7 +38,6 @@ use ringfence_core::{
     Claim, ClaimView, Command, OpenSession, Request, Span,
     access::SessionOwner,
     calls::ATTEMPT_OPENING,
-    levels::LEVEL_CALLS,
     query::{CallsOf, ClaimByKey, Session},
 };
 
@@ -162,30 +161,18 @@ impl Service {
         for claim in &*claims {
             member.check(&request(claim)).await?;
         }
-        if self.has_call_ids().await? {
-            let id = rand::random_range(1..=u64::MAX);
-            for claim in &mut *claims {
-                claim.call = id;
-                unnumbered::number(claim, member.replica.applied());
-                if until == Until::Queued {
-                    claim.attempt = ATTEMPT_OPENING;
-                }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LastCallTakesClaim => return Ok(requests.into_iter().chain(claims.iter().map(request)).collect()));
+        let id = rand::random_range(1..=u64::MAX);
+        for claim in &mut *claims {
+            claim.call = id;
+            unnumbered::number(claim, member.replica.applied());
+            if until == Until::Queued {
+                claim.attempt = ATTEMPT_OPENING;
             }
         }
         requests.extend(claims.iter().map(request));
         Ok(requests)
-    }
-
-    async fn has_call_ids(&self) -> Result<bool> {
-        #[cfg(madsim)]
-        ringfence_probes::plant!(LastCallTakesClaim => return Ok(false));
-        let member = self.member();
-        if member.replica.level() < LEVEL_CALLS {
-            // A call without an id can't withdraw, so make sure that this member isn't just behind.
-            member.proposer.opened().await?;
-            member.reader.linearizable().await?;
-        }
-        Ok(member.replica.level() >= LEVEL_CALLS)
     }
 
     /// Looks in the locally applied state for a claim that was made in the entry that opened its

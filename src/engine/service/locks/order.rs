@@ -10,18 +10,10 @@
 
 use std::time::Duration;
 
-use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Reply, Request, State, levels::LEVEL_CALLS, query::Queue,
-};
+use ringfence_core::{ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Request, State, query::Queue};
 use ringfence_proto::claims::{self, priority_of};
 
-use crate::{
-    proposer::{
-        Replies,
-        withdrawals::{call_claims, release_of},
-    },
-    watch::Probation,
-};
+use crate::{proposer::withdrawals::call_claims, watch::Probation};
 
 /// How many of the waiters behind it the first waiter checks for a higher priority. The limit
 /// bounds the work for each change of a long queue.
@@ -80,27 +72,8 @@ pub(super) fn outranked_in(
 }
 
 /// Builds the requests that move these claims to the back, and then report them. The claims keep
-/// their keys, and get new tokens. `None` if the claims can't be moved safely at this level.
-pub(super) fn requeue(claims: &[Claim], level: u32) -> Option<Vec<Request>> {
-    let moves = match claims {
-        _ if level >= LEVEL_CALLS => vec![Command::Requeue(call_claims(claims)?).into()],
-        // Another call may report the grant meanwhile. The first request replaces the attempt
-        // number only if the claim is an owner, and the release then fails.
-        [claim] => {
-            let guard = Claim { only_if_free: true, attempt: ATTEMPT_DRAWN, ..claim.clone() };
-            vec![Command::Claim(guard).into(), release_of(claim)]
-        }
-        _ => return None,
-    };
-    Some(moves.into_iter().chain(claims.iter().map(|claim| Command::Claim(claim.clone()).into())).collect())
-}
-
-/// Drops the replies that the guard of a [`requeue`] below level 5 has caused.
-pub(super) fn without_guard(mut replies: Replies) -> Replies {
-    match replies.first() {
-        Some(Ok(Reply::Claimed(_))) => replies.truncate(1),
-        Some(Err(Refusal::LockHeld { .. })) => drop(replies.remove(0)),
-        _ => {}
-    }
-    replies
+/// their keys, and get new tokens.
+pub(super) fn requeue(claims: &[Claim]) -> Vec<Request> {
+    let reports = claims.iter().cloned().map(Command::Claim);
+    call_claims(claims).map(Command::Requeue).into_iter().chain(reports).map(Request::from).collect()
 }

@@ -25,11 +25,7 @@ struct Queues {
 
 impl Queues {
     fn new() -> Self {
-        Self::at_level(LEVEL_CALLS)
-    }
-
-    fn at_level(level: u32) -> Self {
-        let (cluster, service) = service_at(level);
+        let (cluster, service) = service_at(LEVEL_CALLS);
         cluster.apply((1..=5).map(|id| open(id, 3_600_000)));
         Self { cluster, service }
     }
@@ -170,18 +166,17 @@ async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
 
 #[tokio::test]
 async fn waiters_requeue_until_the_highest_priority_is_next() {
-    for queues in [Queues::at_level(LEVEL_CALLS - 1), Queues::new()] {
-        queues.put(set(&["e"], 1, 1));
-        let _low = queues.ask(candidate(2, 1, 1));
-        queues.reach("e", &[1, 2]).await;
-        let _equal = queues.ask(candidate(3, 1, 1));
-        queues.reach("e", &[1, 2, 3]).await;
-        let best = queues.ask(candidate(4, 9, 1));
-        queues.reach("e", &[1, 4, 2, 3]).await;
-        queues.release("e", 1);
-        assert_eq!(ended(best).await.unwrap()[0].token, queues.token("e", 4));
-        assert!(queues.token("e", 2) > queues.token("e", 4));
-    }
+    let queues = Queues::new();
+    queues.put(set(&["e"], 1, 1));
+    let _low = queues.ask(candidate(2, 1, 1));
+    queues.reach("e", &[1, 2]).await;
+    let _equal = queues.ask(candidate(3, 1, 1));
+    queues.reach("e", &[1, 2, 3]).await;
+    let best = queues.ask(candidate(4, 9, 1));
+    queues.reach("e", &[1, 4, 2, 3]).await;
+    queues.release("e", 1);
+    assert_eq!(ended(best).await.unwrap()[0].token, queues.token("e", 4));
+    assert!(queues.token("e", 2) > queues.token("e", 4));
 }
 
 #[tokio::test]
@@ -198,39 +193,25 @@ async fn a_requeue_with_an_unknown_outcome_reports_no_grant() {
 
 #[tokio::test]
 async fn both_copies_of_a_request_follow_their_claim_to_the_back() {
-    for queues in [Queues::at_level(LEVEL_CALLS - 1), Queues::new()] {
-        queues.put(set(&["e"], 1, 1));
-        let copies = [(); 2].map(|()| queues.ask(candidate(2, 1, 1)));
-        queues.reach("e", &[1, 2]).await;
-        queues.put(candidate(3, 9, 1));
-        queues.reach("e", &[1, 3, 2]).await;
-        queues.release("e", 1);
-        queues.release("e", 3);
-        for copy in copies {
-            assert_eq!(ended(copy).await.unwrap(), queues.claims("e"));
-        }
+    let queues = Queues::new();
+    queues.put(set(&["e"], 1, 1));
+    let copies = [(); 2].map(|()| queues.ask(candidate(2, 1, 1)));
+    queues.reach("e", &[1, 2]).await;
+    queues.put(candidate(3, 9, 1));
+    queues.reach("e", &[1, 3, 2]).await;
+    queues.release("e", 1);
+    queues.release("e", 3);
+    for copy in copies {
+        assert_eq!(ended(copy).await.unwrap(), queues.claims("e"));
     }
 }
 
 #[tokio::test]
 async fn a_late_requeue_moves_no_leader() {
-    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
-        let queues = Queues::at_level(level);
-        let won = ended(queues.ask(candidate(2, 1, 1))).await.unwrap();
-        queues.cluster.proposer.propose(super::order::requeue(&candidate(2, 1, 1), level).unwrap()).await.unwrap();
-        assert_eq!(queues.claims("e"), won);
-    }
-}
-
-#[tokio::test]
-async fn below_level_5_an_old_call_does_not_move_the_claim_of_a_newer_one() {
-    let queues = Queues::at_level(LEVEL_CALLS - 1);
-    queues.put(set(&["e"], 1, 1));
-    let old = queues.ask(candidate(2, 1, 1));
-    queues.reach("e", &[1, 2]).await;
-    queues.put([candidate(2, 1, 2), candidate(3, 9, 1)].concat());
-    assert_eq!(ended(old).await, Err(ServiceError::ClaimLost));
-    queues.reach("e", &[1, 2, 3]).await;
+    let queues = Queues::new();
+    let won = ended(queues.ask(candidate(2, 1, 1))).await.unwrap();
+    queues.cluster.proposer.propose(super::order::requeue(&candidate(2, 1, 1))).await.unwrap();
+    assert_eq!(queues.claims("e"), won);
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,7 +30,7 @@ use crate::{
     member::{Leaving, Member},
     proposer::{
         Interest, Replies, WriteError,
-        withdrawals::{self, Claiming, Withdrawal, call_of, has_claimed},
+        withdrawals::{Claiming, Withdrawal, call_of, has_claimed},
     },
     telemetry::trace::TraceSpan,
     watch::Signal,
@@ -185,8 +185,7 @@ impl<'a> Wait<'a> {
     /// may have reported their tokens.
     async fn requeue(&mut self) -> Result<Vec<ClaimView>> {
         self.has_requeued = true;
-        let level = self.service.member().replica.level();
-        let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
+        let requests = order::requeue(&self.claims);
         #[cfg(madsim)]
         ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::RequeueBegun);
         let replies = match self.send(requests).await {
@@ -198,7 +197,7 @@ impl<'a> Wait<'a> {
             }
             replies => replies?,
         };
-        claimed(order::without_guard(replies), self.claims.len()).map_err(|error| match error {
+        claimed(replies, self.claims.len()).map_err(|error| match error {
             // Another call may have reported one of the claims, or an operator has released it.
             ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
             error => error,
@@ -241,7 +240,7 @@ impl<'a> Wait<'a> {
         let (claims, claiming, is_queued) = (std::mem::take(&mut self.claims), self.claiming.take(), self.is_queued);
         let member = self.service.member();
         let Some(first) = claims.first() else { return };
-        if (is_queued || claiming.is_some()) && withdrawals::are_safe_at(member.replica.level()) {
+        if is_queued || claiming.is_some() {
             let waited = self.joined.map_or(Duration::ZERO, |joined| joined.elapsed());
             let delay = unnumbered::delay(&member.replica, first, waited);
             let done = done.filter(|_| delay.is_zero());

@@ -3,8 +3,7 @@
 //! If a wait ends without a grant, its claims must leave their queues. Otherwise the claims would
 //! be granted although no client waits for them, and would block other callers until their session
 //! ends. A withdrawal names only its own [call](ringfence_core::calls), so the claim stays if
-//! another call needs it. Below level 5 the state doesn't know a claim's calls, so members withdraw
-//! nothing.
+//! another call needs it.
 //!
 //! The withdrawal must not enter the log before the claim, so it waits for the outcome of the
 //! claim's proposal. If that outcome is unknown, the withdrawal is repeated once the proposal can
@@ -12,9 +11,7 @@
 
 use std::time::Duration;
 
-use ringfence_core::{
-    ATTEMPT_DRAWN, CallClaims, Claim, Command, Reply, Request, Which, calls::Call, levels::LEVEL_CALLS,
-};
+use ringfence_core::{CallClaims, Claim, Command, Reply, Request, calls::Call};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -99,34 +96,11 @@ pub fn call_claims(claims: &[Claim]) -> Option<CallClaims> {
     Some(CallClaims { names, session: first.session, suffix: first.suffix.clone(), call: call_of(first) })
 }
 
-/// The request that releases a claim below level 5, unless another attempt has taken it over.
-pub fn release_of(claim: &Claim) -> Request {
-    let which = Which::Attempt { suffix: claim.suffix.clone(), attempt: claim.attempt };
+/// The planted mistake's request, which releases a claim unless another attempt has taken it over.
+#[cfg(madsim)]
+fn release_of(claim: &Claim) -> Request {
+    let which = ringfence_core::Which::Attempt { suffix: claim.suffix.clone(), attempt: claim.attempt };
     Command::Release { name: claim.name.clone(), session: claim.session, which }.into()
-}
-
-/// Whether a member may withdraw claims at this feature level.
-pub fn are_safe_at(level: u32) -> bool {
-    #[cfg(madsim)]
-    ringfence_probes::plant!(LastCallTakesClaim => return true);
-    level >= LEVEL_CALLS
-}
-
-/// Makes an older member's withdrawals match no claim, because another call may have reported that
-/// claim. A release that the same claim follows is a requeue, and passes.
-pub fn disarm_unsafe_withdrawals(mut requests: &mut [Request]) {
-    #[cfg(madsim)]
-    ringfence_probes::plant!(LastCallTakesClaim => return);
-    while let [request, later @ ..] = requests {
-        if let Command::Release { name, session, which: Which::Attempt { suffix, attempt } } = &mut request.command {
-            let is_same =
-                |it: &Claim| (&it.name, it.session, &it.suffix, it.attempt) == (&*name, *session, &*suffix, *attempt);
-            if !later.iter().any(|next| matches!(&next.command, Command::Claim(claim) if is_same(claim))) {
-                *attempt = rand::random::<u64>() | ATTEMPT_DRAWN;
-            }
-        }
-        requests = later;
-    }
 }
 
 fn requests(claims: &[Claim]) -> Vec<Request> {
