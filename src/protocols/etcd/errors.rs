@@ -130,8 +130,6 @@ pub fn refused(refusal: Refusal) -> Status {
         Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) => LEASE_NOT_FOUND.into(),
         Refusal::SessionExists(_) => LEASE_EXISTS.into(),
         Refusal::TtlOutOfRange { .. } => TTL_TOO_LARGE.into(),
-        // A new cluster is about to raise its level, so clients should retry.
-        Refusal::LevelTooLow { level: 0, .. } => own(Code::Unavailable, NOT_CAPABLE.1),
         Refusal::LevelTooLow { .. } => NOT_CAPABLE.into(),
         Refusal::SessionForeign(_) => FORBIDDEN.into(),
         Refusal::RulesChanged { .. } => AUTH_CHANGED.into(),
@@ -168,12 +166,6 @@ pub fn read_error(error: &ReadError) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_new_cluster_asks_for_a_retry_when_its_level_is_too_low() {
-        let codes = [0, 1].map(|level| refused(Refusal::LevelTooLow { needed: 2, level }).code());
-        assert_eq!(codes, [Code::Unavailable, Code::FailedPrecondition]);
-    }
 
     #[test]
     fn an_unknown_outcome_is_unavailable_as_in_etcd() {

@@ -14,7 +14,7 @@ use crate::{
     changes::Changes,
     draft::Draft,
     job::{Job, Outcome, Run},
-    limits::{BATCH_BYTES_MAX, keys_max},
+    limits::{BATCH_BYTES_MAX, KEYS_MAX},
     overlay::{Seen, Surroundings},
     reply::Reply,
     subscribers::Subscribers,
@@ -77,7 +77,7 @@ impl Batch {
         outcome.reply.is_ok()
             && !must_wait
             && seen.lists.is_empty()
-            && keys_at_most <= keys_max(self.stats.level)
+            && keys_at_most <= KEYS_MAX
             && self.changes.admits(changes)
     }
 

@@ -65,12 +65,8 @@ pub(crate) struct Alone {
 
 impl Alone {
     pub fn new() -> Self {
-        Self::at_level(LEVEL_NEWEST)
-    }
-
-    pub fn at_level(level: u32) -> Self {
         let mut alone = Self { state: State::default(), clock_ms: 1000 };
-        assert!(alone.apply(Command::RaiseLevel { level }).is_ok());
+        assert!(alone.apply(Command::RaiseLevel { level: LEVEL_NEWEST }).is_ok());
         alone
     }
 

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use ringfence_core::{
-    levels::{LEVEL_TREE, LEVEL_WIDE},
-    limits,
-};
+use ringfence_core::{levels::LEVEL_TREE, limits};
 use ringfence_service::limits::WRITES_DRAIN_TIMEOUT;
 
 /// The number of databases, as in Redis.
@@ -24,7 +21,7 @@ pub const ITEM_BYTES: usize = 32;
 /// Maximum number of keys and channels in one job. Each key needs two comparisons and an operation,
 /// and the whole job must fit into one transaction.
 pub const KEYS_MAX: usize = 10_000;
-/// [`KEYS_MAX`] in a cluster whose feature level has no wide transactions.
+/// A job with more keys and channels needs a wide transaction.
 pub const KEYS_NARROW_MAX: usize = 800;
 /// A batch takes no further job once its keys, values and replies have this many bytes.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -83,8 +80,3 @@ pub const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);
 pub const STOPPING_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a stopping member keeps a connection at most, even if its client doesn't read.
 pub const DRAIN_TIMEOUT: Duration = WRITES_DRAIN_TIMEOUT.saturating_add(STOPPING_TIMEOUT);
-
-/// Returns the maximum number of a job's keys and channels at a feature level.
-pub fn keys_max(level: u32) -> usize {
-    if level >= LEVEL_WIDE { KEYS_MAX } else { KEYS_NARROW_MAX }
-}

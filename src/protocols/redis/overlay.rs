@@ -13,7 +13,7 @@ use crate::{
     budget::{Budget, Exceeded},
     changes::{Changes, Slot, Version, Versions},
     glob,
-    limits::{TTL_MS_MAX, keys_max},
+    limits::{KEYS_MAX, TTL_MS_MAX},
     reply::{Error, WRONG_TYPE},
     subscribers::{CHANNELS, Subscribers},
     value::{Collection, Value},
@@ -38,7 +38,7 @@ pub enum Halt {
     Forbidden(Need),
     Exceeded(Exceeded),
     /// The job touches more than this number of keys.
-    TooManyKeys(usize),
+    TooManyKeys,
 }
 
 impl From<Halt> for Error {
@@ -46,9 +46,9 @@ impl From<Halt> for Error {
         match halt {
             Halt::Exceeded(exceeded) => exceeded.into(),
             Halt::Forbidden(need) => Self::new(format!("NOPERM the user may not {need}")),
-            Halt::TooManyKeys(most) => {
-                Self::new(format!("ERR a command, script or transaction may touch at most {most} keys and channels"))
-            }
+            Halt::TooManyKeys => Self::new(format!(
+                "ERR a command, script or transaction may touch at most {KEYS_MAX} keys and channels"
+            )),
         }
     }
 }
@@ -115,9 +115,8 @@ impl<'a> Overlay<'a> {
     }
 
     fn check_count(&mut self) -> Result<(), Error> {
-        let most = keys_max(self.stats().level);
-        let is_within = self.seen.keys.len() + self.changes.messages.len() <= most;
-        if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys(most))) }
+        let is_within = self.seen.keys.len() + self.changes.messages.len() <= KEYS_MAX;
+        if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys)) }
     }
 
     /// The state's counters. Their clock may be old; see [`Self::clock_ms`].

@@ -162,11 +162,8 @@ fn a_new_owner_gets_a_higher_token_and_a_renewal_keeps_it() {
 
 #[test]
 fn a_draft_fails_if_any_of_its_keys_or_expiry_times_has_changed() {
-    check_the_largest_draft(Alone::at_level(4), 800);
-    check_the_largest_draft(Alone::at_level(5), 10_000);
-}
-
-fn check_the_largest_draft(mut alone: Alone, keys: usize) {
+    let mut alone = Alone::new();
+    let keys = crate::limits::KEYS_MAX;
     let names: Vec<_> = (0..keys).map(|key| format!("{key:080}")).collect();
     assert_eq!(alone.ask(&format!("mset {} v", names.join(" v "))), "+OK");
     let delete = format!("del {}", names.join(" "));
@@ -345,11 +342,6 @@ fn a_pause_uses_none_of_a_scripts_time() {
     std::thread::sleep(2 * RUN_TIME_MAX);
     let reply = Alone::new().run(Work::One(script("for i = 1, 100 do end return redis.call('incr', 'k')")), budget);
     assert_eq!(reply, Reply::Integer(1));
-}
-
-#[test]
-fn sets_wait_until_all_members_can_read_them() {
-    assert!(Alone::at_level(4).ask("sadd s a").contains("feature level 5"));
 }
 
 #[test]

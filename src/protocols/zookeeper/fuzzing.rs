@@ -52,7 +52,7 @@ pub fn zookeeper_requests(bytes: &[u8]) {
                 login.authenticate(&scheme, &credentials, &logins).map(|()| Response::Empty).map_err(|why| why.code())
             }
             Request::Sasl { token } => login.sasl(&token, &logins).map(Response::Token).map_err(|_| code::AUTH_FAILED),
-            write if writes::is_write(&write) => Writer::new(SESSION, &login.ids, LEVEL_LARGE_TREE, CONTAINER_END_MS)
+            write if writes::is_write(&write) => Writer::new(SESSION, &login.ids, CONTAINER_END_MS)
                 .translate(write, None)
                 .and_then(|(tree, form)| form.answer(apply(&mut state, Command::Tree(tree)).map_err(Into::into)).1),
             read => View { state: &state, ids: &login.ids, session: Some(SESSION) }.answer(&read),

@@ -83,10 +83,10 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(session: SessionId, ids: &'a [Identity], level: u32, container_ms: u64) -> Self {
-        let is_default = container_ms == CONTAINER_END_MS || level < LEVEL_LARGE_TREE;
+    pub fn new(session: SessionId, ids: &'a [Identity], container_ms: u64) -> Self {
+        let is_default = container_ms == CONTAINER_END_MS;
         let container = if is_default { Lifetime::Container } else { Lifetime::ContainerMs(container_ms) };
-        Self { session, ids, limits: limits::at(level), container, exceeded: Vec::new() }
+        Self { session, ids, limits: limits::at(LEVEL_LARGE_TREE), container, exceeded: Vec::new() }
     }
 
     /// Translates a write into a tree command, or refuses it with an error code. `over_quota` has

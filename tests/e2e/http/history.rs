@@ -1,14 +1,11 @@
 //! The routes that the operators' web page uses: searches, recent history, and the rights that they
 //! require.
 
-use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
     wait::{poll, until},
 };
-use ringfence_raft::{DataPlace, MemoryDisk};
-use ringfence_server::{Server, config::Settings};
 use serde_json::{Value, json};
 
 use crate::http::api::send;
@@ -248,22 +245,4 @@ async fn pages_read_only_the_pulse_of_other_members(own: &str, other: &str) {
         assert_eq!(answer.head.contains(&format!("access-control-allow-origin: http://{origin}")), may_read, "{path}");
         assert_eq!(answer.head.iter().any(|line| line == "access-control-allow-credentials: true"), may_read, "{path}");
     }
-}
-
-#[tokio::test]
-async fn a_forced_release_works_before_the_log_can_carry_its_reason() {
-    // An in-process server stands in for a release that supports only feature level 2.
-    let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
-    let node = cluster.node(1);
-    let [client, peer] = [node.client_address(), node.peer_address()].map(|address| address.parse().unwrap());
-    let mut settings = Settings::new("older", 1, client, peer, DataPlace::Memory(MemoryDisk::new()));
-    settings.node.level = 2;
-    let server = Server::start(settings).await.unwrap();
-    until("its first write", async || cluster.raw(1).put("a", "b").await).await;
-    let api = Api::of(&cluster, 1);
-    let token = api.claim("nightly", "job", "").await["token"].take();
-    api.ask(&format!("DELETE /v1/locks/nightly?token={token}&reason=hung"), "").await;
-    let lock = api.get_when("browse/lock?name=nightly", |lock| lock["history"][0]["token"] == token).await;
-    assert_eq!(fields(&lock["history"][0], &["ended", "reason"]), json!(["forced", null]));
-    server.stop().await;
 }

@@ -5,7 +5,6 @@
 
 mod lists;
 mod once;
-mod reads;
 pub(crate) mod requests;
 mod responses;
 
@@ -23,7 +22,6 @@ use ringfence_service::{
 };
 use tonic::{Request, Response, Status};
 
-use self::reads::Reads;
 pub(crate) use self::requests::{as_prefix, span};
 #[cfg(not(madsim))]
 use crate::large_message::LargeMessage;
@@ -126,7 +124,7 @@ impl kv_server::Kv for Frontend {
         let freshness = freshness(requests::is_serializable(&request));
         let txn = requests::txn(request)?;
         let Counted { answer, header: head, held } = if requests::only_reads(&txn) {
-            service.read_in_turn(Reads(ReadTxn(txn)), freshness).await.map_err(status)?
+            service.read_in_turn(ReadTxn(txn), freshness).await.map_err(status)?
         } else {
             let answer = service.write(txn, id).await.map_err(status)?;
             Counted { header: service.header_at(answer.revision), answer, held: None }

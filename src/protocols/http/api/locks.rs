@@ -145,12 +145,7 @@ pub fn reason(ask: &Ask) -> String {
 
 async fn force_release(ask: Ask) -> Answer {
     let token = ask.params.number(&TOKEN).ok_or_else(Problem::unexpected)?;
-    let release = |reason| ask.service.write(ForceRelease(ask.name.clone(), token, reason), None);
-    let released = match release(reason(&ask)).await {
-        // Until all members are upgraded, the log can't carry a reason, so release without one.
-        Err(ServiceError::Refused(Refusal::LevelTooLow { .. })) => release(String::new()).await?,
-        released => released?,
-    };
+    let released = ask.service.write(ForceRelease(ask.name.clone(), token, reason(&ask)), None).await?;
     let object = format!("{} token {token}", ask.name.escape_ascii());
     ask.note("a lock was released by force", &object, ask.params.text(&REASON));
     done(&Claim::from(&released))

@@ -1,21 +1,15 @@
 //! Commands on sets, in which read-write locks keep their readers.
 
 use bytes::Bytes;
-use ringfence_core::levels::LEVEL_WIDE;
 
 use crate::{
     overlay::Overlay,
-    reply::{Answer, Error, Reply},
+    reply::{Answer, Reply},
     value::Set,
 };
 
 pub fn sadd(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
-    let level = overlay.stats().level;
     overlay.change(&arguments[0], |set: &mut Set| {
-        // Members of earlier levels would read a set as a string.
-        if level < LEVEL_WIDE {
-            return Err(Error::fixed("ERR sets need feature level 5; upgrade all members first"));
-        }
         Ok(Reply::count(arguments[1..].iter().filter(|member| set.insert(Bytes::clone(member))).count()))
     })
 }

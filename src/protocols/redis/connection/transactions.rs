@@ -7,7 +7,7 @@ use super::{Connection, Result, queue::Transaction};
 use crate::{
     commands::arguments::option,
     job::{Step, Work},
-    limits::{DATABASES, ITEM_BYTES, keys_max},
+    limits::{DATABASES, ITEM_BYTES, KEYS_MAX},
     overlay::{Halt, key_of},
     reply::{Error, OK, Reply, SYNTAX},
 };
@@ -22,9 +22,8 @@ impl Connection<'_> {
         self.transaction.is_spoilt = true;
         let done = self.execute(Work::One(Step::Watch(names))).await?;
         let Transaction { watched, watched_bytes, is_spoilt, .. } = &mut self.transaction;
-        let most = keys_max(self.shared.executor.replica.level());
-        if watched.len() + done.watched.keys().filter(|key| !watched.contains_key(*key)).count() > most {
-            return Err(Error::from(Halt::TooManyKeys(most)).into());
+        if watched.len() + done.watched.keys().filter(|key| !watched.contains_key(*key)).count() > KEYS_MAX {
+            return Err(Error::from(Halt::TooManyKeys).into());
         }
         for (key, version) in done.watched {
             watched.entry(key).or_insert(version);

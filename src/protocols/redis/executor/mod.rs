@@ -10,13 +10,13 @@ mod rate;
 mod task;
 mod turns;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::channel::oneshot;
-use ringfence_core::{Refusal, Revision, Txn, TxnReply, levels::LEVEL_TREE};
+use ringfence_core::{Revision, Txn, TxnReply};
 use ringfence_replica::Replica;
 use ringfence_service::{FreshClock, Service, ServiceError, SessionPool};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use self::{
     drafter::Drafter,
@@ -84,9 +84,6 @@ impl Executor {
 
     async fn try_run(&self, mut tasks: &[Arc<Task>], backlog: &mut Backlog) -> Result<Results, Failure> {
         let Some(service) = tasks.first().map(|task| task.service.uncounted()) else { return Ok(Results::new()) };
-        if self.replica.level() < LEVEL_TREE {
-            self.require_level(&service).await?;
-        }
         let (mut freshness, mut first_try) = (Freshness::default(), None);
         let mut has_counted = false;
         while !tasks.is_empty() {
@@ -164,17 +161,6 @@ impl Executor {
                 Err(error) => sleep(pause(&error).ok_or(error)?).await,
                 reply => return reply,
             }
-        }
-    }
-
-    async fn require_level(&self, service: &Service) -> Result<(), ServiceError> {
-        service.catch_up().await?;
-        // A new cluster's leader raises the feature level at once, which creates revision 1, so
-        // wait briefly for that.
-        let _ = timeout(Duration::from_secs(1), self.replica.wait_revision(1)).await;
-        match self.replica.level() {
-            LEVEL_TREE.. => Ok(()),
-            level => Err(Refusal::LevelTooLow { needed: LEVEL_TREE, level }.into()),
         }
     }
 }

@@ -23,8 +23,7 @@ impl Connection<'_> {
             return Ok(false);
         }
         let (frontend, service, session) = (self.frontend, self.service, self.client.session);
-        let mut writer =
-            Writer::new(session, &self.login.ids, frontend.replica.level(), frontend.settings.container_ms);
+        let mut writer = Writer::new(session, &self.login.ids, frontend.settings.container_ms);
         let mut quotas = Check::new(frontend);
         let commands = self.queue.next_group(count, &mut writer, &mut quotas);
         writer.exceeded.iter().for_each(|limit| frontend.log.limit(self.client.address, limit));
