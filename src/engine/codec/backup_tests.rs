@@ -2,10 +2,7 @@ use std::io;
 
 use prost::Message;
 use ringfence_core::{
-    Claim, Command, Entry, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn,
-    levels::LEVEL_NEWEST,
-    query::Stats,
-    tree::{Acl, Action, Lifetime, Tree, TreeOp},
+    Claim, Command, Entry, Op, OpenSession, Put, Request, SessionId, State, Txn, levels::LEVEL_NEWEST, query::Stats,
 };
 use ringfence_proto::{
     backup::{FORMAT, MAGIC, inspect},
@@ -116,23 +113,10 @@ fn a_newer_format_is_verified_but_not_restored() {
 }
 
 #[test]
-fn a_backup_has_the_oldest_format_that_holds_its_contents() {
+fn a_backup_has_a_format_that_the_last_release_reads() {
     let mut state = state();
-    let mut format_and_level_after = |command: Command| {
-        let outcome = state.apply(&Entry { clock_ms: 1, wall_ms: 2, requests: vec![command.into()] });
-        assert!(outcome.replies.iter().all(Result::is_ok), "{:?}", outcome.replies);
-        let (header, read) = read(written(&state).as_slice()).unwrap();
-        (header.format, read.read(&Stats).unwrap().level)
-    };
-    let put = |end| Command::Txn(Txn { then: vec![Op::Put(Put { end, ..Put::new("k", "v") })], ..Txn::default() });
-    assert_eq!(format_and_level_after(Command::RaiseLevel { level: LEVEL_NEWEST }), (1, 2));
-    assert_eq!(format_and_level_after(put(PutEnd::AfterMs(1000))), (2, 3));
-    assert_eq!(format_and_level_after(put(PutEnd::Never)), (1, 2));
-    let tree = |path: &'static str, action| {
-        Command::Tree(Tree { session: None, ids: Vec::new(), ops: vec![TreeOp { path: path.into(), action }] })
-    };
-    let container =
-        Action::Create { data: None, acl: Acl::default(), lifetime: Lifetime::ContainerMs(1000), sequential: false };
-    assert_eq!(format_and_level_after(tree("/", Action::Found)), (2, 3));
-    assert_eq!(format_and_level_after(tree("/container", container)), (3, 4));
+    let raise = Command::RaiseLevel { level: LEVEL_NEWEST };
+    state.apply(&Entry { clock_ms: 1, wall_ms: 2, requests: vec![raise.into()] });
+    let (header, read) = read(written(&state).as_slice()).unwrap();
+    assert_eq!((header.format, read.read(&Stats).unwrap().level), (3, 4));
 }

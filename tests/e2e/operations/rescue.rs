@@ -46,7 +46,7 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
     for file in [path(&backup), path(&snapshot)] {
         assert!(cli.text(&["backup", "inspect", file]).await.contains("no leader confirmed"), "{file}");
         let summary = cli.object(&["backup", "inspect", file]).await;
-        assert!(summary["stale"] == true && summary["format"] == 1, "{summary}");
+        assert!(summary["stale"] == true && summary["format"] == 3, "{summary}");
         let (_, said) = restore(&TestCluster::prepare(Cluster::builder().name("other").nodes(1)), file, &[]).await;
         assert!(said.contains("no leader confirmed"), "{said}");
     }

@@ -59,10 +59,6 @@ impl FirstReply {
         }
     }
 
-    pub fn is_of_tree(&self) -> bool {
-        matches!(&self.stored, Stored::Other(result) if matches!(**result, Ok(Reply::Tree(_))))
-    }
-
     /// Returns the reply's size. A refusal counts as 0, because it is small and evicting it would
     /// save nothing.
     pub(super) fn bytes(&self) -> usize {

@@ -23,13 +23,9 @@ use std::ops::Bound;
 use super::restore::REVISION_MAX;
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
-use crate::keyspace::span::below;
-use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_TREE};
-use crate::limits::{self, KEY_BYTES_MAX};
+use crate::levels::LEVEL_LARGE_TREE;
 use crate::state::State;
 use crate::step::Step;
-use crate::tree::command::Lifetime;
-use crate::tree::path::ROOT_KEY;
 
 /// The highest revision at which a restored cluster may start. This leaves room for 2^32 more
 /// revisions before [`REVISION_MAX`] is reached.
@@ -52,26 +48,10 @@ pub enum BadJump {
 }
 
 impl State {
-    /// Returns the lowest [level](crate::levels) that can represent this state's contents. A backup
-    /// records this level, so that older releases can read the backup. The restored cluster raises
-    /// its level again.
-    ///
-    /// The level isn't lowered below 2, because levels 1 and 2 have the same file format.
+    /// Returns the [level](crate::levels) of a backup. Later levels add only records that a backup
+    /// omits, so the last release can read it. The restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
-        // The backup needs level 4 if a node has something that level 3 can't handle: a
-        // `ContainerMs` lifetime, a longer key or larger data. Plain leaf nodes have no record, so
-        // scan the keys too.
-        let data_bytes_max = limits::at(LEVEL_TREE).node_data_bytes_max;
-        let mut keys = self.keyspace.scan(&below(ROOT_KEY)).chain(self.keyspace.get(ROOT_KEY));
-        if keys.any(|version| version.key().len() > KEY_BYTES_MAX || version.value().len() > data_bytes_max)
-            || self.nodes.iter().any(|(_, node)| matches!(node.record.lifetime, Lifetime::ContainerMs(_)))
-        {
-            return self.level.min(LEVEL_LARGE_TREE);
-        }
-        let mut replies = self.sessions.iter().flat_map(|(_, session)| session.retries.iter());
-        let needs_tree =
-            self.nodes.iter().next().is_some() || self.ends.len() > 0 || replies.any(|(_, first)| first.is_of_tree());
-        self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_ETCD })
+        self.level.min(LEVEL_LARGE_TREE)
     }
 
     /// Returns a new cluster's first state, whose revision is the backup's revision plus `jump`.

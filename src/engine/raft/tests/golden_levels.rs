@@ -122,7 +122,7 @@ fn level_5() {
 
     let is_calls = |record| matches!(record, Ok(Record::Calls(_)));
     assert!(state.records().any(is_calls) && !state.backup_records().any(is_calls));
-    assert_eq!(state.backup_level(), 2);
+    assert_eq!(state.backup_level(), 4);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn level_6() {
     let is_author = |record| matches!(record, Ok(Record::Author(_)));
     assert!(state.records().any(is_author) && !state.backup_records().any(is_author));
     assert!(state.records().any(is_new) && !state.backup_records().any(is_new));
-    assert_eq!(state.backup_level(), 2);
+    assert_eq!(state.backup_level(), 4);
 }
 
 fn check_log(level: u32, requests: &[Request]) {

@@ -73,18 +73,6 @@ fn the_limits_change_with_level_4() {
 }
 
 #[test]
-fn a_backup_needs_level_4_only_for_a_node_that_level_3_refuses() {
-    let data_bytes_max = limits::at(3).node_data_bytes_max;
-    for (name_bytes, data_bytes, level) in [(4093, data_bytes_max, 3), (4094, 0, 4), (1, data_bytes_max + 1, 4)] {
-        let mut zk = Connection::at(4);
-        let data = Some(vec![0; data_bytes].into());
-        let action = Action::Create { data, acl: Acl::default(), lifetime: Lifetime::Persistent, sequential: false };
-        assert_eq!(zk.write([TreeOp { path: format!("/{}", "n".repeat(name_bytes)).into(), action }]), Ok(true));
-        assert_eq!(zk.state.backup_level(), level, "{name_bytes}, {data_bytes}");
-    }
-}
-
-#[test]
 fn a_closed_session_with_many_nodes_ends_over_several_entries_even_after_a_restore() {
     let mut zk = Connection::at(4);
     assert_eq!(zk.write(nodes(0..2 * DELETE_KEYS_MAX + 5, 1)), Ok(true));

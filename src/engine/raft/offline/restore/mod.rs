@@ -159,9 +159,8 @@ fn read(
     let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
     let origin = restored::origin(&file.display().to_string(), &found.header, &found.state);
     let mut state = found.state.restored_from_backup(jump)?;
-    // Raise the feature level now. A backup is written at the oldest level that can represent its
-    // data. The leader would raise the level and generate the instance id too, but only after all
-    // members have answered.
+    // Raise the feature level now, because a backup has an older one. The leader would raise it
+    // too, but only after all members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
     Ok((Found { state, ..found }, origin, missing))
 }
