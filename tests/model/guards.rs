@@ -79,8 +79,6 @@ guards! {
     NoteBeforeMove,
     /// A member with that record founds no cluster.
     RepairedNeverFounds,
-    /// It follows no leader without a readmission, unlike a member that joins.
-    RepairIsNoJoin,
     /// A quarantined member doesn't repair itself.
     QuarantineStays,
     /// The member takes a snapshot only from the instance in its member file.

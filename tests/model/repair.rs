@@ -75,8 +75,6 @@ pub enum Step {
     MoveFiles,
     Crash,
     Found,
-    /// A leader of version 0.2, which readmits nobody, sends a heartbeat.
-    FollowOldLeader,
     Readmit,
 }
 
@@ -146,9 +144,6 @@ impl Spec {
                 world.violation = Some("a member founds a second cluster");
                 member
             }
-            Step::FollowOldLeader if is_waiting && !self.has(RepairIsNoJoin) => {
-                Member { lacks_a_write: true, ..Member::default() }
-            }
             Step::Readmit if files == Files::Moved => world.commit_without(id)?,
             _ => return None,
         };
@@ -202,7 +197,7 @@ impl Model for Spec {
         use Step::*;
         let offers = [Caller::Own, Caller::OtherInstance, Caller::RemovedMembers].map(Offer);
         let faults = [OthersWrite, OthersAreRolledBack, Quarantine, Damage, Mend, Crash];
-        let repair = [WriteNote, MoveFiles, Found, FollowOldLeader, Readmit];
+        let repair = [WriteNote, MoveFiles, Found, Readmit];
         for step in faults.into_iter().chain(offers).chain(repair) {
             actions.extend(MEMBERS.map(|id| (id, step)));
         }

@@ -167,8 +167,7 @@ impl cluster_server::Cluster for Cluster {
         };
         let done = self.admin(Admin::TransferLeader { id }).await?;
         // Report the new leader that the old leader's reply named, since this member may not know
-        // the new leader yet. An older version doesn't name the new leader, but it succeeds only if
-        // the requested member has become the leader.
+        // the new leader yet.
         let leader = done.leader.unwrap_or(id);
         Ok(Response::new(v1::ClusterTransferLeaderResponse { header: header(&self.service, 0), leader }))
     }

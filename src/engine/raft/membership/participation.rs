@@ -56,9 +56,6 @@ pub struct Participation {
     /// A run id that changes with every restart, and is never 0. It lets the member refuse a
     /// readmission that was meant for an earlier run.
     pub start: u64,
-    /// Whether the member is configured to join an existing cluster. Its settings then list no
-    /// founders.
-    joins: bool,
     /// See [`Participation::is_returning`].
     is_returning: bool,
     waits_for: Mutex<Option<String>>,
@@ -77,9 +74,8 @@ pub struct Participation {
 }
 
 impl Participation {
-    /// Reads the member's stage from its disk. `joins` is true if the member joins an existing
-    /// cluster instead of founding one.
-    pub async fn open(disk: &Disk, joins: bool) -> io::Result<Arc<Self>> {
+    /// Reads the member's stage from its disk.
+    pub async fn open(disk: &Disk) -> io::Result<Arc<Self>> {
         let is_empty = disk.log.end().is_none() && disk.snapshots.current().is_none();
         let mut identity = disk.identity.get().await;
         let stage = match identity {
@@ -100,7 +96,6 @@ impl Participation {
             stage: (stage as i32).into(),
             has_diverged: false.into(),
             start: random_id(),
-            joins,
             is_returning,
             waits_for: is_returning.then(|| RETURNING.to_owned()).into(),
             contacted_by: AtomicU64::default(),
@@ -261,13 +256,6 @@ impl Participation {
         #[cfg(madsim)]
         ringfence_probes::plant!(BlankVotes => return Ok(()));
         if self.stage() == Stage::TakesPart {
-            return Ok(());
-        }
-        // A leader that runs an older version can't readmit members. So a joining member accepts
-        // that leader's log without readmission, as older versions did.
-        let joins = self.joins && !self.is_returning;
-        if self.is_new() && joins && sender.is_some_and(|sender| !sender.readmits) {
-            self.set(Stage::TakesPart);
             return Ok(());
         }
         sender.inspect(|sender| self.note_contact(sender.node));

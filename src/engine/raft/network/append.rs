@@ -203,9 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_full_disk_withdraws_the_notice_of_an_unacknowledged_entry() {
-        let released = Status::resource_exhausted("the member's disk is full");
-        assert_eq!(convert::disk_full().message(), released.message(), "leaders before 0.5.0 read this text");
-        for refusal in [released, convert::mark_disk_full(Status::resource_exhausted("in new words"))] {
+        for refusal in [convert::disk_full(), convert::mark_disk_full(Status::resource_exhausted("in new words"))] {
             assert_eq!(announced_after(refusal).await, Some(log_id(3, 7)));
         }
         assert_eq!(announced_after(Status::unavailable("the connection broke")).await, Some(log_id(3, 8)));

@@ -1,7 +1,7 @@
 //! Tests whether small and large messages reach a member.
 
 use ringfence_proto::peer::PingRequest;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::pool::{Lane, Pool};
 
@@ -20,8 +20,7 @@ pub async fn ping(pool: &Pool, to: u64, address: &str, lane: Lane, bytes: usize)
     ask!("ping", to, client.ping(request)).await.map(drop)
 }
 
-/// Whether a message of several packets arrives. Assumes so for a member that doesn't know pings.
+/// Whether a message of several packets arrives.
 pub async fn passes_large(pool: &Pool, to: u64, address: &str) -> bool {
-    let failure = ping(pool, to, address, Lane::Survey, LARGE_BYTES).await.err();
-    failure.is_none_or(|status| status.code() == Code::Unimplemented)
+    ping(pool, to, address, Lane::Survey, LARGE_BYTES).await.is_ok()
 }

@@ -95,6 +95,7 @@ impl Pool {
             cluster: self.inner.cluster,
             node: self.inner.node,
             to,
+            // Without this, a joining member of version 0.8 would skip its readmission.
             readmits: true,
             instance: self.instance.get(),
             disk: self.disks.as_deref().map_or(0, DiskRecords::own_id),

@@ -103,7 +103,7 @@ async fn start(directory: &Path) -> Start {
         Err(StartError::OtherNode { .. }) => return Start::OfAnotherNode,
         Err(error) => panic!("{error}"),
     };
-    let start = if Participation::open(&disk, false).await.unwrap().stage() == Stage::Blank {
+    let start = if Participation::open(&disk).await.unwrap().stage() == Stage::Blank {
         Start::Waits
     } else {
         let covered = disk.snapshots.current().and_then(|(meta, _)| meta.last_log_id);

@@ -335,7 +335,7 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
 /// member.
 pub async fn network() -> Network {
     let disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
-    let participation = Participation::open(&disk, false).await.unwrap();
+    let participation = Participation::open(&disk).await.unwrap();
     let disks = crate::storage::disk_records::DiskRecords::open(&disk).await;
     Network {
         alarms: crate::alarms::Alarms::default(),
