@@ -18,10 +18,7 @@ impl Service {
         let (_, state) = self.member().replica.state();
         match (state.session_ref(opened.id), self.client()) {
             (Some(first), _) if first.owner.starts_with(NAMELESS) => first.owner.clone_into(&mut opened.owner),
-            // A retry through an older member would lack the description, and be refused.
-            (None, Some(client)) if !self.member().history.has_older_member() => {
-                opened.owner = format!("{NAMELESS} {client}");
-            }
+            (None, Some(client)) => opened.owner = format!("{NAMELESS} {client}"),
             _ => {}
         }
     }
@@ -36,13 +33,12 @@ pub(super) fn may_be_retry(request: &Request, reply: &Result<Reply, Refusal>) ->
 #[cfg(test)]
 mod tests {
     use ringfence_core::{OpenSession, SessionId, levels::LEVEL_NEWEST};
-    use ringfence_proto::peer::Report;
 
     use super::*;
     use crate::fake::{open, service_at};
 
     #[tokio::test(start_paused = true)]
-    async fn a_retry_succeeds_from_any_address_and_through_any_version() {
+    async fn a_retry_succeeds_from_any_address() {
         let (cluster, service) = service_at(LEVEL_NEWEST);
         let from = async |address: &str, id| service.for_client(Some(address.into())).write(open(id, 9000), None).await;
         let owner = |id| service.member().replica.state().1.session_ref(SessionId(id)).unwrap().owner.to_owned();
@@ -53,9 +49,5 @@ mod tests {
 
         cluster.apply([Command::OpenSession(OpenSession::new(SessionId(2), 9000, "named"))]);
         assert_eq!(from("at a", 2).await, Err(Refusal::SessionExists(SessionId(2)).into()));
-
-        service.member().history.exchange(2, &Report::default());
-        from("at a", 3).await.unwrap();
-        assert_eq!(owner(3), "", "an older member would retry with this");
     }
 }

@@ -194,7 +194,6 @@ impl Recorder {
         }
         let listed: Vec<_> = members.all().iter().map(|member| member.id).collect();
         roster.list(wall_ms, &listed.iter().copied().chain([own]).collect::<Vec<_>>(), self.was_caught_up);
-        history.older_members.lock().retain(|id| listed.contains(id));
         self.was_caught_up = account.readiness.is_caught_up() && listed.contains(&own);
         for status in statuses {
             let id = id_of(&status);

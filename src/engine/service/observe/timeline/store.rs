@@ -43,8 +43,6 @@ pub struct History {
     pub(crate) started_wall_ms: u64,
     pub(crate) holds: Arc<Holds>,
     pub(super) nodes: Arc<Holds>,
-    /// The members whose last reports came from a version before 0.6.0.
-    pub(super) older_members: Mutex<BTreeSet<u64>>,
     pub(super) replica: Weak<Replica>,
     /// Lock it only on a blocking thread: a search or a save holds it for milliseconds.
     pub(super) incidents: Mutex<Incidents>,
@@ -74,10 +72,6 @@ impl History {
         replica.observe(history.holds.clone());
         replica.observe(history.nodes.clone());
         Arc::new(history)
-    }
-
-    pub(crate) fn has_older_member(&self) -> bool {
-        !self.older_members.lock().is_empty()
     }
 
     /// Brings the incidents up to date with the applied log, and locks them.
@@ -194,10 +188,6 @@ impl History {
 
     pub(super) fn learn(&self, from: u64, report: &Report) {
         report.outages.iter().for_each(|outage| self.add_outage(*outage));
-        match report.wall_ms {
-            0 => self.older_members.lock().insert(from),
-            _ => self.older_members.lock().remove(&from),
-        };
         self.elections.learn(&report.elections);
         let mut roster = self.roster.lock();
         report.takeovers.iter().for_each(|takeover| roster.took_over(*takeover));
