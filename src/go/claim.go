@@ -197,7 +197,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 		return err
 	}
 	if reply.Claim == nil {
-		return status.Error(codes.Unimplemented, "locks need members of version 0.2.0 or later")
+		return status.Error(codes.Unimplemented, "the member's answer lacks the claim")
 	}
 	c.session, c.state, c.history = client.newSession(id, c.ttl, sent), reply.Claim, via.history
 	if c.maxHold != nil {

@@ -142,8 +142,7 @@ export class TestServer {
     if (endpoint === undefined) {
       const said = this.#isClosed ? "" : readFileSync(log, "utf8");
       await this.#kill();
-      const advice = "the test kit needs version 0.3.0 or later";
-      throw new ServerError(`"${program}" didn't start; ${advice}. It said:\n${said}`);
+      throw new ServerError(`"${program}" didn't start. It said:\n${said}`);
     }
     this.#endpoint = endpoint;
     // A server that the test forgets to close must not keep the test running.

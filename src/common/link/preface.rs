@@ -19,10 +19,6 @@ const ALL: [Kind; 6] =
 /// The longest token. It equals the limit of a gRPC call's headers.
 pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// The preface that older clients send to open a link of the kind `Calls`. Those clients never send
-/// the `members` call.
-const FORMER_CALLS: [u8; BYTES] = *b"RFLINK\x01C";
-
 impl Kind {
     /// The preface for this kind of link.
     pub fn preface(self) -> [u8; BYTES] {
@@ -84,10 +80,7 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
 pub async fn agree<W: Wire>(wire: &mut W, kinds: &[Kind]) -> io::Result<Option<Kind>> {
     let mut preface = [0; BYTES];
     wire.read_exact(&mut preface).await?;
-    let known = match preface {
-        FORMER_CALLS => Some(Kind::Calls),
-        _ => ALL.into_iter().find(|kind| kind.preface() == preface),
-    };
+    let known = ALL.into_iter().find(|kind| kind.preface() == preface);
     let Some(kind) = known.filter(|kind| kinds.contains(kind)) else { return Ok(None) };
     wire.write_all(&preface).await?;
     wire.flush().await?;

@@ -89,19 +89,6 @@ async fn both_sides_agree_on_the_kind_of_link() {
     }
 }
 
-#[tokio::test]
-async fn older_clients_get_a_link_and_older_members_decline_one() {
-    let former = *b"RFLINK\x01C";
-    let (mut here, mut there) = duplex(preface::BYTES);
-    here.write_all(&former).await.unwrap();
-    assert_eq!(preface::agree(&mut there, &[Kind::Calls]).await.unwrap(), Some(Kind::Calls));
-    let mut heard = [0; preface::BYTES];
-    here.read_exact(&mut heard).await.unwrap();
-    assert_eq!(heard, former);
-    // An older member knows only the old preface, and closes the connection if it gets any other.
-    assert_ne!(Kind::Calls.preface(), former);
-}
-
 fn port_at(address: &str) -> Port {
     let (connect_timeout, answer_timeout) = (Duration::from_secs(10), Duration::from_secs(10));
     let silence_max = Some(Duration::from_secs(10));

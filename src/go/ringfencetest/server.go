@@ -96,7 +96,7 @@ func (s *Server) start() {
 		}
 	}
 	s.kill()
-	s.t.Fatalf("%s didn't start; the test kit needs version 0.3.0 or later. It said:\n%s", program, &log)
+	s.t.Fatalf("%s didn't start. It said:\n%s", program, &log)
 }
 
 func (s *Server) kill() {

@@ -67,9 +67,8 @@ fn the_table_in_common_proto_lists_the_reasons_of_the_sources() {
     assert!(stale.is_empty(), "nothing gives these reasons of the table any more: {stale:?}");
 }
 
-/// Clients before 0.5.0 search these messages for a limit's name.
 #[test]
-fn a_limit_has_its_name_in_the_metadata_and_in_the_released_message() {
+fn a_limit_has_its_name_in_the_metadata_and_in_the_message() {
     use tonic_types::StatusExt as _;
     let status = crate::errors::limit_exceeded("value bytes", 8, 9);
     assert_eq!(status.message(), "value bytes is 9, and 8 is the limit");

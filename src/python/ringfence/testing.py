@@ -147,10 +147,7 @@ class Server:
                 self.endpoint = line.removeprefix(_READY).split()[0]
                 return
         self._kill()
-        raise ServerError(
-            f"{program!r} didn't start; the test kit needs version 0.3.0 or later. "
-            f"It said:\n{log.read_text(errors='replace')}"
-        )
+        raise ServerError(f"{program!r} didn't start. It said:\n{log.read_text(errors='replace')}")
 
     def _kill(self) -> None:
         process, self._process = self._process, None

@@ -37,7 +37,7 @@ impl Process {
         });
         let Ok(Some(address)) = address.await else {
             let log = fs::read_to_string(log).unwrap_or_default();
-            panic!("{program:?} didn't start; the test kit needs version 0.3.0 or later. It said:\n{log}")
+            panic!("{program:?} didn't start. It said:\n{log}")
         };
         (process, address)
     }

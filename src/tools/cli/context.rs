@@ -282,14 +282,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_known_by_its_metadata_or_by_an_older_members_message() {
-        let named = [("what".to_owned(), "deleted keys".to_owned())];
-        for (message, metadata) in
-            [("in new words", named.into()), ("deleted keys is 9, and 8 is the limit", [].into())]
-        {
-            let refused = Error::Refused { reason: "LIMIT_EXCEEDED".to_owned(), message: message.to_owned(), metadata };
-            assert_eq!(Failure::from(refused).limit.as_deref(), Some("deleted keys"));
-        }
+    fn a_limit_is_known_by_its_metadata() {
+        let metadata = [("what".to_owned(), "deleted keys".to_owned())].into();
+        let refused = Error::Refused { reason: "LIMIT_EXCEEDED".to_owned(), message: "too many".to_owned(), metadata };
+        assert_eq!(Failure::from(refused).limit.as_deref(), Some("deleted keys"));
     }
 
     #[test]

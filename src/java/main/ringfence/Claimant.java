@@ -192,7 +192,7 @@ final class Claimant {
     try {
       SessionOpenResponse answer = limit.get(call);
       if (!answer.hasClaim()) {
-        throw new RingfenceException(Kind.REFUSED, "locks need members of version 0.2.0 or later");
+        throw new RingfenceException(Kind.REFUSED, "the member's answer lacks the claim");
       }
       session = sessions.add(id, ttl, sent);
       session.limit(limits);

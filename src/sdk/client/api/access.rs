@@ -5,12 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_proto::v1;
 
-use super::level::LEVEL_ACCESS;
 use crate::{
     call::{Result, Safety},
     session::Client,
     wire::{UnaryRequest, millis},
 };
+
+/// The feature level that added a user's old password.
+const LEVEL_ACCESS: u32 = 6;
 
 /// Users, roles and tokens. From [`Client::access`].
 #[derive(Clone, Debug)]
@@ -211,7 +213,7 @@ impl Access {
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` if the user has
     /// two other passwords, or only this one.
     pub async fn add_password(&self, name: &str, password: &str) -> Result<()> {
-        self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
+        self.client.require_level(LEVEL_ACCESS).await?;
         let password = Some(password.to_owned());
         let request = v1::AccessPutUserRequest { password, keep_old_password: true, ..existing_user(name) };
         self.change("add password", request).await
@@ -223,7 +225,7 @@ impl Access {
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` if the user has
     /// no old password.
     pub async fn retire_old_password(&self, name: &str) -> Result<()> {
-        self.client.require_level(LEVEL_ACCESS, v1::Consistency::Linearizable.into()).await?;
+        self.client.require_level(LEVEL_ACCESS).await?;
         let request = v1::AccessPutUserRequest { retire_old_password: true, ..existing_user(name) };
         self.change("retire password", request).await
     }

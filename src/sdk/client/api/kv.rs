@@ -13,7 +13,6 @@ use ringfence_proto::v1;
 use super::{
     convert::{delete_result, history, put_result, range_result, txn_result},
     keys::copy,
-    level::NeedsLevel,
     options::{DeleteOptions, GetOptions, PutOptions},
     txn::Txn,
     types::{DeleteResult, History, KeyValue, PutResult, RangeResult, TxnResult},
@@ -93,7 +92,6 @@ impl Kv {
     /// As [`Kv::get`], and [`Error::Compacted`] for a revision whose history is gone.
     pub async fn get_with(&self, options: GetOptions) -> Result<RangeResult> {
         let request = options.into_request();
-        self.client.require_level(request.level(), request.consistency).await?;
         Ok(range_result(self.client.call(self.client.read("get"), request).await?.body))
     }
 
@@ -123,7 +121,6 @@ impl Kv {
     ) -> Result<PutResult> {
         let bound = options.session;
         let request = options.into_request(copy(key), copy(value));
-        self.require(&request).await?;
         let answer = self.write("put", bound, |request_id| v1::PutRequest { request_id, ..request.clone() }).await?;
         #[cfg(madsim)]
         plant!(LastRefusalCounts if !request.sequential => let answer = answer.map_err(mistakes::as_first_refusal));
@@ -144,7 +141,6 @@ impl Kv {
     /// As [`Kv::put`].
     pub async fn delete_with(&self, options: DeleteOptions) -> Result<DeleteResult> {
         let request = options.into_request();
-        self.require(&request).await?;
         let answer =
             self.write("delete", None, |request_id| v1::DeleteRequest { request_id, ..request.clone() }).await?;
         Ok(delete_result(answer.map_err(write_error)?))
@@ -158,7 +154,6 @@ impl Kv {
         let bound = txn.bound();
         let reads = txn.only_reads();
         let request = txn.into_request();
-        self.require(&request).await?;
         if reads {
             return txn_result(self.client.call(self.client.read("transaction"), request).await?.body);
         }
@@ -205,11 +200,6 @@ impl Kv {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::HistoryRequest { key: copy(key), limit, consistency, min_revision };
         Ok(history(self.client.call(self.client.read("history"), request).await?.body))
-    }
-
-    /// Checks that the cluster has the feature level that a write needs.
-    async fn require(&self, request: &impl NeedsLevel) -> Result<()> {
-        self.client.require_level(request.level(), v1::Consistency::Linearizable.into()).await
     }
 
     /// Makes a write, with a number if it can get one. `request` builds it with that number, and

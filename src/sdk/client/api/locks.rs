@@ -5,7 +5,6 @@ use ringfence_proto::v1;
 use super::{
     convert::{claim, claim_in},
     keys::copy,
-    level::{LEVEL_ETCD, LEVEL_TREE},
     types::{Claim, LockDescription, LockSummary, Page, Validation},
 };
 use crate::{
@@ -147,13 +146,9 @@ impl Locks {
     /// Like [`Locks::force_release`], with a reason of up to 1024 bytes for the audit trail.
     ///
     /// # Errors
-    /// As [`Locks::force_release`], and `LEVEL_TOO_LOW` if a reason is given while the cluster is
-    /// below feature level 3.
+    /// As [`Locks::force_release`].
     pub async fn force_release_with_reason(&self, name: impl AsRef<[u8]>, token: Token, reason: &str) -> Result<Claim> {
         let request = v1::LockForceReleaseRequest { name: copy(name), token, reason: reason.to_owned() };
-        if !reason.is_empty() {
-            self.client.require_level(LEVEL_TREE, v1::Consistency::Linearizable.into()).await?;
-        }
         let plan = self.client.write("force release", Safety::Idempotent).about(0, token);
         let answer = self.client.call(plan, request).await;
         claim_in(answer.map_err(release_error)?.body.claim, "force release")
@@ -165,15 +160,13 @@ impl Locks {
     /// `None` removes the override.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if the outcome is unknown. Refusals: `LEVEL_TOO_LOW` before the cluster
-    /// has feature level 2; `INVALID_ARGUMENT` for `None` while the override applies to existing
-    /// claims.
+    /// [`Error::Unknown`] if the outcome is unknown. The refusal `INVALID_ARGUMENT` for `None`
+    /// while the override applies to existing claims.
     pub async fn set_permits(&self, name: impl AsRef<[u8]>, permits: Option<u32>) -> Result<()> {
         if permits == Some(0) {
             let message = "a semaphore has at least one permit; pass `None` to use the number in its claims".to_owned();
             return Err(Error::InvalidArgument { message });
         }
-        self.client.require_level(LEVEL_ETCD, v1::Consistency::Linearizable.into()).await?;
         let request = v1::LockSetPermitsRequest { name: copy(name), permits: permits.unwrap_or(0) };
         self.client.call(self.client.write("set permits", Safety::Once), request).await?;
         Ok(())

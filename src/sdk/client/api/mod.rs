@@ -17,7 +17,6 @@ mod feed;
 mod follower;
 mod keys;
 mod kv;
-mod level;
 mod locks;
 mod nodes;
 mod options;

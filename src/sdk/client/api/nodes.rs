@@ -3,15 +3,11 @@
 use ringfence_proto::v1;
 pub use ringfence_proto::v1::{ImportedNode, NodeAclEntry};
 
-use super::level::LEVEL_TREE;
 use crate::{
     Client,
     call::{Result, Safety},
     session::Session,
 };
-
-/// The feature level that added the call to set an ACL.
-const LEVEL_SUPERUSER: u32 = 4;
 
 impl Client {
     /// Replaces the ACL of a ZooKeeper node, regardless of what the current ACL allows, and returns
@@ -19,11 +15,9 @@ impl Client {
     /// descendants. The caller must be an admin.
     ///
     /// # Errors
-    /// A refusal if the node doesn't exist, the ACL is invalid, or the cluster is below feature
-    /// level 4. After any other error, some nodes may already have the new ACL. It is safe to
-    /// repeat the call.
+    /// A refusal if the node doesn't exist, or the ACL is invalid. After any other error, some nodes
+    /// may already have the new ACL. It is safe to repeat the call.
     pub async fn set_node_acl(&self, path: &str, acl: Vec<NodeAclEntry>, recursive: bool) -> Result<u64> {
-        self.require_level(LEVEL_SUPERUSER, v1::Consistency::Linearizable.into()).await?;
         let plan = self.write("set ACL", Safety::Once);
         Ok(self.call(plan, v1::SetNodeAclRequest { path: path.to_owned(), acl, recursive }).await?.body.nodes)
     }
@@ -37,11 +31,9 @@ impl Session {
     ///
     /// # Errors
     /// [`Error::Unknown`](crate::Error::Unknown) if the nodes may still be written: close the
-    /// session before you import newer versions. A refusal if one of the nodes can't be stored, or
-    /// the cluster is below feature level 3.
+    /// session before you import newer versions. A refusal if one of the nodes can't be stored.
     pub async fn import_nodes(&self, nodes: Vec<ImportedNode>) -> Result<u64> {
         let client = self.client();
-        client.require_level(LEVEL_TREE, v1::Consistency::Linearizable.into()).await?;
         let plan = client.write("import nodes", Safety::Once).about(self.id(), 0);
         Ok(client.call(plan, v1::ImportNodesRequest { nodes, session_id: self.id() }).await?.body.written)
     }

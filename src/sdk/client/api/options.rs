@@ -74,7 +74,7 @@ impl GetOptions {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// Selects this key and all greater keys; an empty key selects all keys. Needs feature level 2.
+    /// Selects this key and all greater keys; an empty key selects all keys.
     pub fn from_key(key: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::from_key(key))
     }
@@ -133,7 +133,7 @@ impl GetOptions {
 
     /// Sorts by a field other than the key. The cluster then scans the whole range regardless of
     /// the limit, and the result can't be paginated. This option can't be combined with
-    /// [`GetOptions::children`]. Needs feature level 2.
+    /// [`GetOptions::children`].
     ///
     /// ```
     /// use ringfence_client::{GetOptions, SortBy};
@@ -153,7 +153,7 @@ impl GetOptions {
 
     /// Returns only the keys that were created in a range of revisions, such as `100..`, `..=200`
     /// or `100..200`. The result's `count` still includes the keys that were filtered out. This
-    /// option can't be combined with [`GetOptions::children`]. Needs feature level 2.
+    /// option can't be combined with [`GetOptions::children`].
     pub fn created_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
         (self.request.min_create_revision, self.request.max_create_revision) = bounds(revisions);
         self
@@ -211,14 +211,14 @@ impl PutOptions {
     }
 
     /// Keeps the value of an existing key, so that the put changes only the session that the key is
-    /// bound to. The value argument must be empty. Needs feature level 2.
+    /// bound to. The value argument must be empty.
     pub fn keep_value(mut self) -> Self {
         self.keep_value = true;
         self
     }
 
     /// Keeps the session of an existing key. The key must exist. This option can't be combined with
-    /// [`PutOptions::bind`]. Needs feature level 2.
+    /// [`PutOptions::bind`].
     pub fn keep_session(mut self) -> Self {
         self.keep_session = true;
         self
@@ -265,8 +265,7 @@ impl DeleteOptions {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// Selects this key, which must not be empty, and all greater keys; at most 10000. Needs
-    /// feature level 2.
+    /// Selects this key, which must not be empty, and all greater keys; at most 10000.
     pub fn from_key(key: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::from_key(key))
     }

@@ -153,7 +153,6 @@ impl Compare {
 
     /// Treats the named key as a prefix, and applies the comparison to every key with that prefix,
     /// at most 10000. If no key has the prefix, the comparison is evaluated as for an absent key.
-    /// Needs feature level 2, as do `each_below` and `each_from`.
     ///
     /// ```
     /// use ringfence_client::Compare;
@@ -302,7 +301,7 @@ impl Op {
 
     /// Runs a nested transaction. Like the outer comparisons, the nested comparisons see the state
     /// before any write. Transactions can be nested at most 16 deep, with at most 4096 comparisons
-    /// and operations in total. Needs feature level 2.
+    /// and operations in total.
     ///
     /// ```
     /// use ringfence_client::{Compare, Op, Txn};

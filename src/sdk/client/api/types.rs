@@ -472,7 +472,7 @@ pub struct MemberStatus {
     pub links: Vec<PeerLink>,
     /// The moving average of the log's syncs, if it is known.
     pub sync_time: Option<Duration>,
-    /// Why the member isn't ready. `None` if it is ready, or of a version up to feature level 4.
+    /// Why the member isn't ready. `None` if it is ready.
     pub not_ready: Option<String>,
 }
 

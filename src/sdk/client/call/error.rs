@@ -166,10 +166,8 @@ impl Error {
     /// Names the size or count that a request has exceeded, such as `value bytes` or `sessions`.
     /// `None` unless the error is the refusal `LIMIT_EXCEEDED`.
     pub fn exceeded_limit(&self) -> Option<&str> {
-        let Error::Refused { reason, message, metadata } = self else { return None };
-        // Members before 0.5.0 give the name only at the start of the message.
-        let in_message = message.split_once(" is ").map_or(message.as_str(), |(what, _)| what);
-        (reason == "LIMIT_EXCEEDED").then(|| metadata.get("what").map_or(in_message, String::as_str))
+        let Error::Refused { reason, metadata, .. } = self else { return None };
+        metadata.get("what").filter(|_| reason == "LIMIT_EXCEEDED").map(String::as_str)
     }
 
     /// Returns a short name for the kind of error, such as `unavailable`, `unknown` or `timeout`,

@@ -27,7 +27,7 @@ pub struct Lock(LockRequest);
 
 impl Client {
     /// Returns a builder for acquiring the lock `name`. A name is 1 to 1024 bytes of UTF-8 without
-    /// control characters. Below feature level 2, it neither begins nor ends with `/`.
+    /// control characters.
     ///
     /// ```no_run
     /// # use ringfence_client::*;
@@ -46,7 +46,7 @@ impl Client {
     /// has its own token; see [`LockGuard::token_of`].
     ///
     /// While a set waits for some of its locks, it already owns the locks that were free. Later
-    /// requests for those locks wait behind the set. Members need version 0.3.0 or later.
+    /// requests for those locks wait behind the set.
     ///
     /// ```no_run
     /// # use ringfence_client::*;
@@ -166,8 +166,7 @@ impl Lock {
     /// candidates with a higher priority go first. To find out that a higher-priority candidate is
     /// waiting, the lock's owner calls [`LockGuard::successor`].
     ///
-    /// Only a single exclusive lock can have a priority. Members before version 0.3.0 ignore
-    /// priorities.
+    /// Only a single exclusive lock can have a priority.
     pub fn priority(mut self, priority: u16) -> Self {
         self.0.priority = Some(priority);
         self

@@ -310,11 +310,11 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Refused`] with the reason `LEVEL_TOO_LOW`, or the error from reading the level.
-    pub(crate) async fn require_level(&self, needed: u32, consistency: i32) -> Result<()> {
+    pub(crate) async fn require_level(&self, needed: u32) -> Result<()> {
         if needed <= self.shared.level.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let level = self.ask_members(consistency).await?.level;
+        let level = self.ask_members(v1::Consistency::Linearizable.into()).await?.level;
         if needed <= level {
             return Ok(());
         }

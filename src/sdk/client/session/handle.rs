@@ -53,8 +53,7 @@ impl SessionOptions {
         Self::default()
     }
 
-    /// How long the session outlives its last renewal: at least 500 ms. Below feature level 2 the
-    /// maximum is a day.
+    /// How long the session outlives its last renewal: at least 500 ms.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self

@@ -8,7 +8,7 @@ use ringfence_proto::v1::{
     kv_client::KvClient, lock_client::LockClient, lock_history_client::LockHistoryClient, pipelined_answer::Answer,
     pipelined_call::Call, session_client::SessionClient,
 };
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{dial::Channel, header::HasHeader};
 
@@ -55,11 +55,10 @@ pub(crate) trait UnaryRequest: prost::Message + Clone + Send + Sync + 'static {
 
 /// Implements `UnaryRequest` for each line `Client.method(Request) -> Response;`.
 ///
-/// - `since "x"` names the first server version that has the call.
 /// - `[Call -> Answer]` allows the call on a link.
 /// - `[Call -> Answer if check]` allows only the requests for which `check` returns true.
 macro_rules! unary {
-    ($($client:ident.$method:ident($request:ident) -> $response:ident $(since $version:literal)?
+    ($($client:ident.$method:ident($request:ident) -> $response:ident
         $([$call:ident -> $answer:ident $(if $fits:ident)?])?;)*) => {
         $(impl UnaryRequest for v1::$request {
             type Answer = v1::$response;
@@ -68,7 +67,7 @@ macro_rules! unary {
 
             async fn over_grpc(channel: Channel, request: Request<Self>) -> Result<Response<v1::$response>, Status> {
                 let mut client = $client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-                client.$method(request).await$(.map_err(|status| name_version(status, $version)))?
+                client.$method(request).await
             }
 
             $(fn on_link(&self) -> Option<Call> {
@@ -105,17 +104,17 @@ unary! {
     SessionClient.list(SessionListRequest) -> SessionListResponse;
     LockClient.acquire(LockAcquireRequest) -> LockAcquireResponse [Acquire -> Acquire];
     LockClient.try_acquire(LockTryAcquireRequest) -> LockAcquireResponse [TryAcquire -> Acquire];
-    LockClient.acquire_all(LockAcquireAllRequest) -> LockAcquireAllResponse since "0.3.0" [AcquireAll -> AcquireAll];
+    LockClient.acquire_all(LockAcquireAllRequest) -> LockAcquireAllResponse [AcquireAll -> AcquireAll];
     LockClient.release(LockReleaseRequest) -> LockReleaseResponse [Release -> Release];
     LockClient.force_release(LockForceReleaseRequest) -> LockReleaseResponse;
     LockClient.set_permits(LockSetPermitsRequest) -> LockSetPermitsResponse;
     LockClient.validate(LockValidateRequest) -> LockValidateResponse [Validate -> Validate];
     LockClient.describe(LockDescribeRequest) -> LockDescribeResponse;
     LockClient.list(LockListRequest) -> LockListResponse;
-    LockHistoryClient.list(LockHistoryRequest) -> LockHistoryResponse since "0.5.0";
-    LockHistoryClient.list_keys(LockKeysRequest) -> LockKeysResponse since "0.6.0";
+    LockHistoryClient.list(LockHistoryRequest) -> LockHistoryResponse;
+    LockHistoryClient.list_keys(LockKeysRequest) -> LockKeysResponse;
     ElectionClient.campaign(ElectionCampaignRequest) -> ElectionCampaignResponse [Campaign -> Campaign];
-    ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse since "0.3.0";
+    ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse;
     ElectionClient.proclaim(ElectionProclaimRequest) -> ElectionProclaimResponse;
     ElectionClient.proclaim_once(ElectionProclaimOnceRequest) -> ElectionProclaimResponse;
     ElectionClient.leader(ElectionLeaderRequest) -> ElectionLeaderResponse;
@@ -129,21 +128,13 @@ unary! {
     AccessClient.delete_role(AccessDeleteRoleRequest) -> AccessChangeResponse;
     AccessClient.enforce(AccessEnforceRequest) -> AccessChangeResponse;
     ClusterClient.status(ClusterStatusRequest) -> ClusterStatusResponse;
-    ClusterClient.file_checks(ClusterFileChecksRequest) -> ClusterFileChecksResponse since "0.8.0";
-    ClusterClient.top(ClusterTopRequest) -> ClusterTopResponse since "0.9.0";
+    ClusterClient.top(ClusterTopRequest) -> ClusterTopResponse;
+    ClusterClient.file_checks(ClusterFileChecksRequest) -> ClusterFileChecksResponse;
     ClusterClient.members(ClusterMembersRequest) -> ClusterMembersResponse [Members -> Members];
     ClusterClient.add_learner(ClusterAddLearnerRequest) -> ClusterMembersResponse;
     ClusterClient.promote(ClusterPromoteRequest) -> ClusterMembersResponse;
     ClusterClient.remove(ClusterRemoveRequest) -> ClusterMembersResponse;
     ClusterClient.transfer_leader(ClusterTransferLeaderRequest) -> ClusterTransferLeaderResponse;
-}
-
-/// Replaces an `Unimplemented` status with one that names the server version that the call needs.
-fn name_version(status: Status, version: &str) -> Status {
-    if status.code() != Code::Unimplemented {
-        return status;
-    }
-    Status::unimplemented(format!("this call needs version {version}, but a member is older; upgrade all members"))
 }
 
 /// Whether a read returns few enough keys to try it on a link. If the response is still too large,

@@ -47,14 +47,8 @@ impl Keys {
         if !(is_path || is_zookeeper(name) || is_redis(name)) {
             return Ok(Self::default());
         }
-        match context.reading(read).locks().keys_as_sent(name, limit).await {
-            Ok(found) => Ok(Self { doubt: found.partial.then_some("your roles may not read all of its keys"), found }),
-            Err(Error::Protocol { .. }) => {
-                let doubt = "the member is older than 0.6.0; `ringfence kv list` shows the keys";
-                Ok(Self { doubt: (!is_path).then_some(doubt), ..Self::default() })
-            }
-            Err(error) => Err(error),
-        }
+        let found = context.reading(read).locks().keys_as_sent(name, limit).await?;
+        Ok(Self { doubt: found.partial.then_some("your roles may not read all of its keys"), found })
     }
 
     pub fn are_certainly_none(&self) -> bool {

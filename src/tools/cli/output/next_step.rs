@@ -61,9 +61,7 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         "INVALID_ADDRESS" => "write HOST:PORT, as members and clients can reach it, for example 10.0.0.4:7601",
         "INVALID_ARGUMENT" => "`ringfence help NOUN VERB` shows the valid values",
         "INVALID_KEY" => "a key is 1 to 4096 bytes",
-        "INVALID_NAME" => {
-            "a name is 1 to 1024 bytes of text without control characters; before feature level 2 it neither begins nor ends with /"
-        }
+        "INVALID_NAME" => "a name is 1 to 1024 bytes of text without control characters",
         "INVALID_RANGE" => "the first key must be below the last; a range to delete can't be everything",
         "KEY_ABSENT" => "write the key with its value; `ringfence kv list` shows the existing keys",
         "KEY_IS_CLAIM" => "change it through `ringfence lock` or `ringfence elect`",

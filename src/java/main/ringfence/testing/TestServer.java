@@ -107,10 +107,7 @@ public final class TestServer implements AutoCloseable {
     var ready =
         process.inputReader(UTF_8).lines().filter(line -> line.startsWith(READY)).findFirst();
     if (ready.isEmpty()) {
-      throw new IOException(
-          program
-              + " didn't start; the test kit needs version 0.3.0 or later. It said:\n"
-              + Files.readString(log));
+      throw new IOException(program + " didn't start. It said:\n" + Files.readString(log));
     }
     endpoint = ready.get().substring(READY.length()).split(" ")[0];
   }

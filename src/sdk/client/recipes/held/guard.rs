@@ -104,8 +104,7 @@ impl LockGuard {
     ///
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock is lost. [`Error::InvalidArgument`]
-    /// unless the guard holds a single exclusive lock. [`Error::Protocol`] from members before
-    /// version 0.3.0.
+    /// unless the guard holds a single exclusive lock.
     pub async fn successor(&self, after: Duration) -> Result<Claim> {
         let [claim @ Claim { mode: LockMode::Exclusive, .. }] = self.claims() else {
             let message = "only one exclusive lock has a successor; sets, shared locks and semaphores have none";

@@ -116,7 +116,7 @@ impl HeldLock {
     /// Whether the lock is certainly still held, provided that clock drift is within the allowance.
     /// The lock is held if the session is valid, the hold is within its limits, and the client
     /// hasn't noticed a forced release. The client notices that at once while a task awaits
-    /// [`HeldLock::lost`], and otherwise at the next renewal, if the members have version 0.4.0.
+    /// [`HeldLock::lost`], and otherwise at the next renewal.
     /// Sends no request.
     pub fn is_valid(&self) -> bool {
         self.loss().is_none()

@@ -90,11 +90,3 @@ impl Joining {
         Ok(guard)
     }
 }
-
-impl Lock {
-    /// Waits for one term. Only for the packages of other languages, which run the work themselves.
-    #[doc(hidden)]
-    pub async fn next_term(self, has_led: bool) -> Result<LockGuard> {
-        Joining::default().next_term(&self, has_led).await
-    }
-}

@@ -60,7 +60,6 @@ impl LatchBuilder {
 
     /// The candidate's priority; higher is better. A waiting candidate lets candidates with a
     /// higher priority go first. A leader keeps leading until it calls [`LeaderLatch::step_down`].
-    /// Members before version 0.3.0 ignore priorities.
     pub fn priority(self, priority: u16) -> Self {
         Self(self.0.priority(priority))
     }
@@ -246,8 +245,7 @@ impl LeaderLatch {
     /// [`LockGuard::successor`](crate::LockGuard::successor). Cancel safe.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if the latch doesn't lead, or stops leading. [`Error::Protocol`] from
-    /// members before version 0.3.0.
+    /// [`Error::NotHeld`] if the latch doesn't lead, or stops leading.
     pub async fn successor(&self, after: Duration) -> Result<Claim> {
         let term = self.shared.last_term()?;
         successor(term.session(), term.claim(), after).await.map_err(|error| match error {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringfence_client::{Compare, DeleteOptions, Error, GetOptions, Op, PutOptions, Result, Txn};
+use ringfence_client::{Error, Result};
 
 use ringfence_client_fake::{FakeCluster, Node, client};
 
@@ -20,22 +20,15 @@ async fn the_client_refuses_requests_above_the_clusters_feature_level() {
     let nodes = [Node::start(1, &fake)];
     fake.lead(1);
     let client = client(&nodes).await;
-    let kv = client.kv();
-    kv.put("key", "value").await.unwrap();
-    let revision = fake.revision();
+    let access = client.access();
+    fake.raise_level(5);
+    is_refused(access.add_password("web", "a long password").await);
+    is_refused(access.retire_old_password("web").await);
 
-    is_refused(kv.put_with("key", "", PutOptions::new().keep_value()).await);
-    is_refused(kv.delete_with(DeleteOptions::from_key("key")).await);
-    is_refused(kv.get_with(GetOptions::prefix("").modified_in(..9)).await);
-    is_refused(kv.txn(Txn::new().when(Compare::absent("").each_with_prefix())).await);
-    is_refused(kv.txn(Txn::new().then(Op::txn(Txn::new()))).await);
-    is_refused(client.locks().set_permits("pool", Some(3)).await);
-    assert_eq!((fake.revision(), nodes.iter().map(|node| node.calls("put")).sum()), (revision, 1));
-
-    fake.raise_level(2);
-    kv.put_with("key", "", PutOptions::new().keep_session()).await.unwrap();
-    let asked = || nodes.iter().map(|node| node.calls("members")).sum::<u64>();
-    let before = asked();
-    kv.put_with("key", "", PutOptions::new().keep_session()).await.unwrap();
-    assert_eq!(asked(), before, "a level never goes back");
+    fake.raise_level(6);
+    let is_sent = async || access.retire_old_password("web").await.is_err_and(|error| error.kind() != "LEVEL_TOO_LOW");
+    assert!(is_sent().await);
+    let before = nodes[0].calls("members");
+    assert!(is_sent().await);
+    assert_eq!(nodes[0].calls("members"), before, "a level never goes back");
 }

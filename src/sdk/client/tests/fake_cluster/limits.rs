@@ -47,18 +47,3 @@ async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
     }
     assert_eq!(fake.sessions(), 1);
 }
-
-#[tokio::test]
-async fn newer_calls_name_the_version_that_they_need() {
-    let (_fake, _nodes, client) = connected().await;
-    let leader = client.lock("e").priority(1).acquire().await.unwrap();
-    assert_eq!(leader.claim().priority(), Some(1));
-    let set = client.lock_all(["a", "b"]);
-    for error in [
-        leader.successor(Duration::ZERO).await.unwrap_err(),
-        set.clone().session(leader.session()).acquire().await.unwrap_err(),
-        set.acquire().await.unwrap_err(),
-    ] {
-        assert!(error.to_string().contains("needs version 0.3.0"), "{error}");
-    }
-}

@@ -62,7 +62,7 @@ fn spawned_calls() -> Vec<&'static str> {
         LatchChanges => next();
         LeaderLatch => wait_for_leadership(), wait_for_term(), proclaim(text), successor(any()), step_down(),
             close(), shutdown();
-        Lock => acquire(), try_acquire(), begin(true), next_term(true),
+        Lock => acquire(), try_acquire(), begin(true),
             run(|lock| async move { ship(&lock, text).await });
         LockGuard => lost(), unchecked(), successor(any()), release(), run(async |lock| ship(&lock, text).await);
         Locks => describe(text, 1), owners(text), list(text, text, 1), history_as_sent(any()), validate(text, 1),

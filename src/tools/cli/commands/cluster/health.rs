@@ -32,9 +32,7 @@ async fn write_and_read(client: &Client) -> ringfence_client::Result<()> {
 }
 
 fn is_ready(member: &MemberStatus) -> bool {
-    // Members of earlier versions neither fill in `not_ready` nor pass it on.
-    let stands_still = member.alarms.iter().any(|alarm| alarm.kind == "nothing_commits");
-    member.not_ready.is_none() && !stands_still && member.leader.is_some() && member.caught_up
+    member.not_ready.is_none() && member.leader.is_some() && member.caught_up
 }
 
 /// The committed entries that a member hasn't applied.
