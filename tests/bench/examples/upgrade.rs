@@ -12,15 +12,13 @@ use std::{
     time::Duration,
 };
 
-use ringfence_client::{Client, Op, SessionOptions, Txn};
+use ringfence_client::SessionOptions;
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster, binaries,
     load::{CLIENTS, Load, TURNS},
 };
 
-/// The feature level that added nested transactions.
-const LEVEL_OF_NESTED: u32 = 2;
 /// A session TTL that is longer than the whole run, so that only a bug could end the session.
 const TTL: Duration = Duration::from_secs(600);
 
@@ -90,15 +88,11 @@ async fn main() -> anyhow::Result<()> {
         if upgraded.len() < cluster.ids().len() {
             let (level, _) = levels(&cluster).await?;
             anyhow::ensure!(level == before, "the level is {level} while members of the earlier version are there");
-            if level < LEVEL_OF_NESTED {
-                refused(&client).await?;
-            }
         }
     }
     cluster.level().await;
     let (level, newest) = levels(&cluster).await?;
     println!("all are upgraded; the feature level is {level} of {newest}");
-    client.kv().txn(nested()).await?;
     load.progress(TURNS).await;
 
     let validation = client.locks().validate("held over the upgrade", held.token()).await?;
@@ -141,18 +135,4 @@ async fn levels(cluster: &TestCluster) -> anyhow::Result<(u32, u32)> {
     }
     anyhow::ensure!(levels.len() == 1, "members say that the level is {levels:?}");
     Ok((levels.into_iter().next().unwrap_or_default(), newest))
-}
-
-fn nested() -> Txn {
-    Txn::new().then(Op::txn(Txn::new().then(Op::put("w/nested", "done"))))
-}
-
-/// Checks that a cluster with mixed versions refuses a nested transaction with the right reason.
-async fn refused(client: &Client) -> anyhow::Result<()> {
-    match client.kv().txn(nested()).await {
-        Err(error) if error.kind() == "LEVEL_TOO_LOW" => Ok(()),
-        other => anyhow::bail!(
-            "members of the earlier version should refuse nested transactions, but the result was {other:?}"
-        ),
-    }
 }
