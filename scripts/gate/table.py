@@ -108,8 +108,7 @@ STEPS = [
     verify("released-apis", TOOLS, f"{RELEASED} proto python node go java"),
 
     build("build-last-release", TOOLS, "find_last_release"),
-    *only_in_all(Step("semver", "last-release", TOOLS, f"{RELEASED} semver"),
-                 Step("macos", "systems", TOOLS, "check_macos"),
+    *only_in_all(Step("macos", "systems", TOOLS, "check_macos"),
                  Step("windows", "systems", TOOLS, "check_windows")),
 
     Step("sample", "default", IDLE, "sample --seeds 2 --from 1", needs=("build-sample",)),

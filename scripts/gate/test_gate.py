@@ -50,7 +50,7 @@ class Table(unittest.TestCase):
     def test_every_run_does_without_history_and_fresh_seeds(self) -> None:
         for step in STEPS:
             if step.name in ALWAYS:
-                self.assertNotRegex(step.command, "fresh|last_release|semver|baseline")
+                self.assertNotRegex(step.command, "fresh|last_release|baseline")
 
     def test_all_and_the_search_have_every_tier(self) -> None:
         self.assertEqual({step.tier for step in STEPS}, {*PARTS, SEARCH, "build", "samples"})

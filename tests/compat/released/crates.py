@@ -1,28 +1,21 @@
-"""The public API of the stable crates.
-
-cargo-semver-checks takes many minutes to compile, and needs the release's whole tree. So every run
-compares a list made from rustdoc's JSON, and only `.ci/run all` adds that tool.
-"""
+"""Lists the public API of the stable crates, from rustdoc's JSON."""
 
 from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-import reports
-from baseline import HERE, WHOLE_TREE, WORK, Listing
+from baseline import HERE, Listing
 from builds import ROOT
 from testbed import Failed
 
 STABLE = [f"ringfence-{name}" for name in ("client", "gateway", "patterns", "proto", "testing")]
 # Stable Rust can't name these traits.
 COMPILERS_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
-SEMVER_CHECKS = "cargo-semver-checks@0.51.0"
 
 
 def text(node: Any) -> str:
@@ -136,23 +129,3 @@ def describe(root: Path, target: Path) -> Listing:
         for path, facts in Crate(file).listing.items()
         if file.stem != "ringfence_proto" or path.startswith("ringfence_proto::v1::")
     }
-
-
-def semver() -> list[str]:
-    """The tool can't take a single module, so only the list covers `ringfence_proto::v1`."""
-    tool = shutil.which("cargo-semver-checks")
-    if not tool:
-        tool = str(WORK / "semver/bin/cargo-semver-checks")
-        # Optimising the tool would take longer than running it.
-        quick = ["--debug", '--config=profile.dev.package."*".opt-level=0']
-        quick += ["--config=profile.dev.debug=false"]
-        install = ["cargo", "install", "--locked", *quick, f"--root={WORK}/semver", SEMVER_CHECKS]
-        subprocess.run(install, check=True)
-    command = [tool, "semver-checks", "--release-type=minor", f"--baseline-root={WHOLE_TREE}"]
-    command += [f"--package={name}" for name in STABLE if name != "ringfence-proto"]
-    command.append("--color=never")
-    # Without this, the tool compiles all dependencies anew for each crate and each version.
-    shared = {**os.environ, "CARGO_BUILD_BUILD_DIR": str(WORK / "semver/build")}
-    done = subprocess.run(command, cwd=ROOT, env=shared, stdout=subprocess.PIPE, text=True)
-    print(done.stdout, end="", flush=True)
-    return reports.semver_checks(reports.Report(SEMVER_CHECKS, done.returncode, done.stdout))

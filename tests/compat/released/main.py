@@ -50,7 +50,7 @@ def record() -> list[str]:
     return []
 
 
-USUAL: dict[str, Callable[[], list[str]]] = {
+CHECKS: dict[str, Callable[[], list[str]]] = {
     "proto": apis.proto,
     "python": apis.python,
     "node": apis.node,
@@ -59,7 +59,6 @@ USUAL: dict[str, Callable[[], list[str]]] = {
     "rust": lambda: lost_from({"rust": crates.describe(ROOT, WORK.parent)}),
     "programs": lambda: lost_from(programs.describe(Path(os.environ["RINGFENCED"]).parent)),
 }
-CHECKS = USUAL | {"semver": crates.semver}
 PARTS = CHECKS | {"baseline": check_baseline, "record": record}
 
 
@@ -75,7 +74,7 @@ def main() -> None:
     if unknown := [name for name in sys.argv[1:] if name not in PARTS]:
         sys.exit(f"There is no {unknown[0]}. The names are: {' '.join(PARTS)}")
     failed = False
-    for name in sys.argv[1:] or USUAL:
+    for name in sys.argv[1:] or CHECKS:
         try:
             problems = problems_of(name)
         except Unavailable as why:

@@ -15,12 +15,11 @@ from typing import NamedTuple
 from testbed import Failed
 
 TOOL_S_MAX = 1800
-# buf and cargo-semver-checks both exit with this code after they have found breaks.
+# buf exits with this code after it has found breaks.
 FOUND_BREAKS = 100
 JAPICMP_VERDICT = "E: There is at least one incompatibility: "
 JAPICMP_CHANGE = re.compile(r"([^:]+:[A-Z_]+)(?:,|$)")
 TSC_ERROR = re.compile(r"(\S+)\((\d+),\d+\): error TS\d+: (.*)")
-RUST_LOCATION = re.compile(r"\S*?([^/\s]+\.rs):\d+")
 
 
 class Report(NamedTuple):
@@ -82,18 +81,3 @@ def japicmp(report: Report) -> list[str]:
     if not changes or ",".join(changes) != verdict:
         raise report.failure()
     return changes
-
-
-def semver_checks(report: Report) -> list[str]:
-    if not report.code:
-        return []
-    findings = []
-    for section in re.split(r"^--- ", report.stdout, flags=re.MULTILINE):
-        if lint := re.match(r"failure (\w+):", section):
-            places = section.partition("\nFailed in:\n")[2].strip().splitlines()
-            if not places:
-                raise report.failure()
-            findings += [f"{lint[1]}: " + RUST_LOCATION.sub(r"\1", one.strip()) for one in places]
-    if report.code != FOUND_BREAKS or not findings:
-        raise report.failure()
-    return findings

@@ -77,20 +77,6 @@ class Reports(unittest.TestCase):
         ):
             self.assertRaises(Failed, reports.japicmp, Report("japicmp", code, "", said))
 
-    def test_semver_checks(self) -> None:
-        said = (
-            "\n--- failure struct_missing: pub struct removed ---\n\nDescription:\nText.\n\n"
-            "Failed in:\n  struct a::B, previously in file /tree/a/b.rs:7\n  struct a::C\n"
-            "\n--- warning other: harmless ---\n\nFailed in:\n  a::D in /tree/a/d.rs:1\n"
-        )
-        findings = ["struct a::B, previously in file b.rs", "struct a::C"]
-        self.assertEqual(
-            reports.semver_checks(Report("semver", 100, said)),
-            [f"struct_missing: {finding}" for finding in findings],
-        )
-        for code, text in ((101, said), (100, ""), (100, "--- failure other: text ---\n")):
-            self.assertRaises(Failed, reports.semver_checks, Report("semver", code, text))
-
 
 if __name__ == "__main__":
     unittest.main()
