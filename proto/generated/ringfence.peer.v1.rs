@@ -9,13 +9,13 @@ pub struct Sender {
     /// The intended receiver. Any other node refuses the request, for example after addresses changed.
     #[prost(uint64, tag = "3")]
     pub to: u64,
-    /// As a leader, the sender readmits members whose disks are empty. Members of an earlier version don't.
+    /// Always true. Without it, a joining member of version 0.8 would skip its readmission.
     #[prost(bool, tag = "4")]
     pub readmits: bool,
     /// The sender's instance id; 0 if it has none yet. A member with another id refuses the request.
     #[prost(fixed64, tag = "5")]
     pub instance: u64,
-    /// The id of the sender's disk; 0 from members of an earlier version.
+    /// The id of the sender's disk. Versions below feature level 5 send 0, and are refused.
     #[prost(fixed64, tag = "6")]
     pub disk: u64,
     /// The receiver's newest disk, if the sender has a record of one.
@@ -24,6 +24,10 @@ pub struct Sender {
     /// See Origin. It tells two restored clusters apart before they have instance ids.
     #[prost(fixed64, tag = "8")]
     pub founding: u64,
+    /// The sender's major version times 1000, plus its minor version; 0 up to version 0.8. Versions
+    /// can share a feature level, so a later release needs this to refuse the ones that it drops.
+    #[prost(uint32, tag = "9")]
+    pub version: u32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -53,7 +57,7 @@ pub struct AppendRequest {
     /// This leader appends a ticket's requests only in the ticket's term, and at most once.
     #[prost(bool, tag = "9")]
     pub checks_tickets: bool,
-    /// This leader has the call ProposeChecked.
+    /// This leader has the call ProposeChecked. Leaders before version 0.8 don't, and are refused.
     #[prost(bool, tag = "10")]
     pub has_checked_call: bool,
 }

@@ -31,6 +31,14 @@ use crate::{
 /// round trip.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// This build's [`Sender::version`].
+const VERSION: u32 = number(env!("CARGO_PKG_VERSION_MAJOR")) * 1000 + number(env!("CARGO_PKG_VERSION_MINOR"));
+
+const fn number(digits: &str) -> u32 {
+    let Ok(number) = u32::from_str_radix(digits, 10) else { panic!("cargo gives a version's parts as numbers") };
+    number
+}
+
 /// All connections of this node. Clones share one pool.
 #[derive(Clone)]
 pub struct Pool {
@@ -95,12 +103,12 @@ impl Pool {
             cluster: self.inner.cluster,
             node: self.inner.node,
             to,
-            // Without this, a joining member of version 0.8 would skip its readmission.
             readmits: true,
             instance: self.instance.get(),
             disk: self.disks.as_deref().map_or(0, DiskRecords::own_id),
             to_disk: self.disks.as_ref().and_then(|disks| disks.of(to)),
             founding: self.instance.founding(),
+            version: VERSION,
         }
     }
 
