@@ -17,7 +17,7 @@ pub struct ResponseHeader {
     #[prost(uint64, tag = "4")]
     pub term: u64,
     /// A random number that tells two clusters of one name apart. A restored cluster gets a new one.
-    /// It is 0 until the cluster has had a leader and has reached feature level 4.
+    /// It is 0 until the cluster has had a leader.
     #[prost(fixed64, tag = "5")]
     pub instance_id: u64,
 }
@@ -25,11 +25,11 @@ pub struct ResponseHeader {
 /// responses to the session's last 64 sequence numbers. A retry gets the first response again and
 /// changes nothing.
 ///
-/// The kept responses of a session take at most 2 MiB (1.5 MiB before feature level 2), which is
-/// enough for one previous value. Beyond that, the cluster drops the oldest large ones. A retry of
-/// such a write fails with REPLY_NOT_KEPT and changes nothing: the write took effect once. In that
-/// error's metadata, "revision" is the revision after the write, and "succeeded" says whether a
-/// transaction's comparisons held.
+/// The kept responses of a session take at most 2 MiB, which is enough for one previous value.
+/// Beyond that, the cluster drops the oldest large ones. A retry of such a write fails with
+/// REPLY_NOT_KEPT and changes nothing: the write took effect once. In that error's metadata,
+/// "revision" is the revision after the write, and "succeeded" says whether a transaction's
+/// comparisons held.
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestId {
@@ -346,14 +346,14 @@ pub struct MemberStatus {
     #[prost(string, tag = "33")]
     pub waits_for: ::prost::alloc::string::String,
     /// When the client port's certificate expires, in milliseconds since 1970. 0 if the port has no
-    /// TLS, or the member is of an earlier version.
+    /// TLS.
     #[prost(uint64, tag = "34")]
     pub client_certificate_ends_wall_ms: u64,
     /// The same for the peer port.
     #[prost(uint64, tag = "35")]
     pub peer_certificate_ends_wall_ms: u64,
-    /// The commit that the member was built from. Empty if the member is of version 0.1.0, or was
-    /// built from sources without their history.
+    /// The commit that the member was built from. Empty if the member was built from sources without
+    /// their history.
     #[prost(string, tag = "36")]
     pub commit: ::prost::alloc::string::String,
     /// The faults that this member has found, and that an operator must look at.
@@ -365,8 +365,7 @@ pub struct MemberStatus {
     /// The node ids of the members to which this member's calls keep failing.
     #[prost(uint64, repeated, tag = "39")]
     pub unreached: ::prost::alloc::vec::Vec<u64>,
-    /// The node ids in this member's newest configuration. Empty if its disk is empty, or it is of an
-    /// earlier version.
+    /// The node ids in this member's newest configuration. Empty if its disk is empty.
     #[prost(uint64, repeated, tag = "40")]
     pub member_ids: ::prost::alloc::vec::Vec<u64>,
     /// `host:port` for Redis clients. Empty if the member doesn't serve them.
@@ -378,8 +377,7 @@ pub struct MemberStatus {
     /// True if the member refuses writes and fresh reads because it has no contact with a majority.
     #[prost(bool, tag = "43")]
     pub cut_off: bool,
-    /// The member's last measurements of its links to the members that answer. Earlier versions send
-    /// none, and aren't measured.
+    /// The member's last measurements of its links to the members that answer.
     #[prost(message, repeated, tag = "44")]
     pub links: ::prost::alloc::vec::Vec<PeerLink>,
     /// The duration of the log's recent syncs, as a moving average. 0 if it is unknown.
@@ -426,7 +424,7 @@ pub struct ClusterFileChecksRequest {}
 pub struct ClusterFileChecksResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// Leaves out the members that don't answer, or are of an earlier version.
+    /// Leaves out the members that don't answer.
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<FileChecks>,
 }
@@ -478,8 +476,7 @@ pub struct ClusterMembersResponse {
     pub members: ::prost::alloc::vec::Vec<Member>,
     #[prost(uint64, tag = "3")]
     pub leader: u64,
-    /// The cluster's feature level, as this member has applied it. Earlier versions send 0, which
-    /// means a level below 2.
+    /// The cluster's feature level, as this member has applied it.
     #[prost(uint32, tag = "4")]
     pub level: u32,
 }
@@ -1061,7 +1058,7 @@ pub mod cluster_client {
         /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
         /// majority and has applied what is committed. A client that waits or watches here opens one such
         /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
-        /// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+        /// listen.
         pub async fn heartbeats(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterHeartbeatsRequest>,
@@ -1207,7 +1204,7 @@ pub mod cluster_server {
         /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
         /// majority and has applied what is committed. A client that waits or watches here opens one such
         /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
-        /// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+        /// listen.
         async fn heartbeats(
             &self,
             request: tonic::Request<super::ClusterHeartbeatsRequest>,
@@ -2019,7 +2016,7 @@ pub mod lock_history_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// The past holds of locks and elections, for operators. Times are milliseconds since 1970, by the
-    /// leader's clock. Needs version 0.5.0.
+    /// leader's clock.
     #[derive(Debug, Clone)]
     pub struct LockHistoryClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2128,7 +2125,7 @@ pub mod lock_history_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lists the keys by which ZooKeeper's and Redis' clients hold a lock, or wait for it. They make
-        /// no claims, so Lock.Describe doesn't know them. Needs version 0.6.0. Errors: LIMIT_EXCEEDED.
+        /// no claims, so Lock.Describe doesn't know them. Errors: LIMIT_EXCEEDED.
         pub async fn list_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::LockKeysRequest>,
@@ -2179,7 +2176,7 @@ pub mod lock_history_server {
             tonic::Status,
         >;
         /// Lists the keys by which ZooKeeper's and Redis' clients hold a lock, or wait for it. They make
-        /// no claims, so Lock.Describe doesn't know them. Needs version 0.6.0. Errors: LIMIT_EXCEEDED.
+        /// no claims, so Lock.Describe doesn't know them. Errors: LIMIT_EXCEEDED.
         async fn list_keys(
             &self,
             request: tonic::Request<super::LockKeysRequest>,
@@ -2189,7 +2186,7 @@ pub mod lock_history_server {
         > { drop(request); Err(tonic::Status::unimplemented("list_keys")) }
     }
     /// The past holds of locks and elections, for operators. Times are milliseconds since 1970, by the
-    /// leader's clock. Needs version 0.5.0.
+    /// leader's clock.
     #[derive(Debug)]
     pub struct LockHistoryServer<T> {
         inner: Arc<T>,
@@ -3552,7 +3549,7 @@ pub struct ElectionCampaignRequest {
     /// As in LockAcquireRequest. The suffix `priority.N` or `priority.N.ANYTHING` gives the candidate
     /// a priority from 0 to 65535, and needs an `attempt` other than 0. While the candidate is the
     /// first waiter and one of the next 64 has a higher priority, the member moves it to the back of
-    /// the queue, with a new token. Members before version 0.3.0 ignore priorities.
+    /// the queue, with a new token.
     #[prost(bytes = "bytes", tag = "3")]
     pub suffix: ::prost::bytes::Bytes,
     /// What observers see while this candidate leads. At most 65536 bytes.
@@ -3794,7 +3791,7 @@ pub mod election_client {
         }
         /// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
         /// leader should then stop its work, resign, and campaign again. A leader without a priority counts
-        /// as 0. A retry starts the time again. Needs version 0.3.0.
+        /// as 0. A retry starts the time again.
         ///
         /// Errors: INVALID_NAME, LIMIT_EXCEEDED; TOKEN_STALE if the token doesn't lead, or stops leading.
         pub async fn await_successor(
@@ -3846,8 +3843,7 @@ pub mod election_client {
                 .insert(GrpcMethod::new("ringfence.v1.Election", "Proclaim"));
             self.inner.unary(req, path, codec).await
         }
-        /// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value. Needs version
-        /// 0.3.0.
+        /// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value.
         pub async fn proclaim_once(
             &mut self,
             request: impl tonic::IntoRequest<super::ElectionProclaimOnceRequest>,
@@ -3975,7 +3971,7 @@ pub mod election_server {
         >;
         /// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
         /// leader should then stop its work, resign, and campaign again. A leader without a priority counts
-        /// as 0. A retry starts the time again. Needs version 0.3.0.
+        /// as 0. A retry starts the time again.
         ///
         /// Errors: INVALID_NAME, LIMIT_EXCEEDED; TOKEN_STALE if the token doesn't lead, or stops leading.
         async fn await_successor(
@@ -3993,8 +3989,7 @@ pub mod election_server {
             tonic::Response<super::ElectionProclaimResponse>,
             tonic::Status,
         >;
-        /// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value. Needs version
-        /// 0.3.0.
+        /// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value.
         async fn proclaim_once(
             &self,
             request: tonic::Request<super::ElectionProclaimOnceRequest>,
@@ -4504,15 +4499,15 @@ pub struct RangeRequest {
     /// Reverse the order.
     #[prost(bool, tag = "11")]
     pub descending: bool,
-    /// Level 2. `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
+    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
     /// must not be set.
     #[prost(bool, tag = "12")]
     pub from_key: bool,
-    /// Level 2. The order of the entries; ties are ordered by key. The member scans the whole range
+    /// The order of the entries; ties are ordered by key. The member scans the whole range
     /// regardless of `limit`, and you can't page through the result. Not with `children`.
     #[prost(enumeration = "range_request::Sort", tag = "13")]
     pub sort: i32,
-    /// Level 2. This and the next three fields keep only keys that were created, or last changed,
+    /// This and the next three fields keep only keys that were created, or last changed,
     /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
     #[prost(uint64, tag = "14")]
     pub min_create_revision: u64,
@@ -4597,7 +4592,7 @@ pub struct PutRequest {
     /// 1 to 4096 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// 0 to 1572864 bytes; 1048576 before level 2.
+    /// 0 to 1572864 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
@@ -4614,11 +4609,11 @@ pub struct PutRequest {
     /// Optional. It makes the write safe to retry.
     #[prost(message, optional, tag = "6")]
     pub request_id: ::core::option::Option<RequestId>,
-    /// Level 2. Keep the key's value, to bind the key to another session. `value` must be empty, and
+    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
     /// the key must exist (KEY_ABSENT).
     #[prost(bool, tag = "7")]
     pub keep_value: bool,
-    /// Level 2. Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
+    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
     #[prost(bool, tag = "8")]
     pub keep_session: bool,
 }
@@ -4651,7 +4646,7 @@ pub struct DeleteRequest {
     /// Optional. It makes the write safe to retry.
     #[prost(message, optional, tag = "5")]
     pub request_id: ::core::option::Option<RequestId>,
-    /// Level 2. `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
+    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
     #[prost(bool, tag = "6")]
     pub from_key: bool,
 }
@@ -4677,7 +4672,7 @@ pub struct Compare {
     /// The key to compare; with `holds`, the lock's name.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// Level 2. This and the next two fields select a range, as in RangeRequest. Every key in it must
+    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
     /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
     /// (LIMIT_EXCEEDED). Not with `holds`.
     #[prost(bytes = "bytes", tag = "9")]
@@ -4776,7 +4771,7 @@ pub mod txn_op {
         Put(super::PutRequest),
         #[prost(message, tag = "3")]
         Delete(super::DeleteRequest),
-        /// Level 2. A nested transaction, with its own comparisons. `request_id` must not be set.
+        /// A nested transaction, with its own comparisons. `request_id` must not be set.
         /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
         /// and operations in all.
         #[prost(message, tag = "4")]
@@ -5028,10 +5023,6 @@ pub mod kv_client {
     use tonic::codegen::http::Uri;
     /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
     /// the whole map. You can read old revisions until they are compacted.
-    ///
-    /// Fields marked "Level 2" need a cluster at that feature level, and otherwise fail with
-    /// LEVEL_TOO_LOW. Members of older versions silently ignore them, so check
-    /// ClusterMembersResponse.level first if you may reach such a member.
     #[derive(Debug, Clone)]
     pub struct KvClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5265,8 +5256,8 @@ pub mod kv_client {
         }
         /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
         /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-        /// an admin and level 3. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be
-        /// stored; SESSION_UNKNOWN, SESSION_EXPIRED, LEVEL_TOO_LOW (FAILED_PRECONDITION).
+        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
         pub async fn import_nodes(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportNodesRequest>,
@@ -5291,9 +5282,8 @@ pub mod kv_client {
                 .insert(GrpcMethod::new("ringfence.v1.Kv", "ImportNodes"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin and
-        /// level 4. Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid;
-        /// LIMIT_EXCEEDED; LEVEL_TOO_LOW (FAILED_PRECONDITION).
+        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
         pub async fn set_node_acl(
             &mut self,
             request: impl tonic::IntoRequest<super::SetNodeAclRequest>,
@@ -5379,8 +5369,8 @@ pub mod kv_server {
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
         /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
         /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-        /// an admin and level 3. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be
-        /// stored; SESSION_UNKNOWN, SESSION_EXPIRED, LEVEL_TOO_LOW (FAILED_PRECONDITION).
+        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
         async fn import_nodes(
             &self,
             request: tonic::Request<super::ImportNodesRequest>,
@@ -5388,9 +5378,8 @@ pub mod kv_server {
             tonic::Response<super::ImportNodesResponse>,
             tonic::Status,
         >;
-        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin and
-        /// level 4. Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid;
-        /// LIMIT_EXCEEDED; LEVEL_TOO_LOW (FAILED_PRECONDITION).
+        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
         async fn set_node_acl(
             &self,
             request: tonic::Request<super::SetNodeAclRequest>,
@@ -5401,10 +5390,6 @@ pub mod kv_server {
     }
     /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
     /// the whole map. You can read old revisions until they are compacted.
-    ///
-    /// Fields marked "Level 2" need a cluster at that feature level, and otherwise fail with
-    /// LEVEL_TOO_LOW. Members of older versions silently ignore them, so check
-    /// ClusterMembersResponse.level first if you may reach such a member.
     #[derive(Debug)]
     pub struct KvServer<T> {
         inner: Arc<T>,
@@ -5992,9 +5977,6 @@ pub struct LockAcquireRequest {
     /// The number of this attempt, 1 to 2^63 - 1, or 0 to let the member number it. A retry that gives
     /// up withdraws a waiting claim even if a lower attempt's member has died. So add 1 for each
     /// retry, and never lower the number again for this session and suffix.
-    ///
-    /// Members up to feature level 4 need growing numbers for safety. With them, trust only the
-    /// response to the highest number.
     #[prost(uint64, tag = "8")]
     pub attempt: u64,
     /// Set it if Session.Open has just queued this claim, so that the member needn't write it to the
@@ -6232,7 +6214,7 @@ pub struct LockForceReleaseRequest {
     /// The claim's token. It ensures that you don't release the next owner's claim by mistake.
     #[prost(uint64, tag = "2")]
     pub token: u64,
-    /// The reason, for the audit trail; at most 1024 bytes. Needs feature level 3 unless it is empty.
+    /// The reason, for the audit trail; at most 1024 bytes.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -6336,8 +6318,7 @@ pub mod lock_client {
     /// `create_revision` is its fencing token. Pass the token to the resource that the lock protects.
     /// The resource must refuse a token that is lower than the highest it has seen.
     ///
-    /// A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
-    /// must not begin or end with "/".
+    /// A lock's name is 1 to 1024 bytes of UTF-8 without control characters.
     #[derive(Debug, Clone)]
     pub struct LockClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6421,7 +6402,7 @@ pub mod lock_client {
         /// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
         /// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
         /// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
-        /// `value`. Needs version 0.4.0.
+        /// `value`.
         ///
         /// Without a token, the call opens the holder's session and queues its claim, unless they exist.
         /// With a token it creates nothing: it renews the session, or reports that the claim is lost.
@@ -6514,7 +6495,7 @@ pub mod lock_client {
         /// Claims several locks in one log entry, and waits until all are granted. If the call fails, the
         /// member withdraws all claims. A second call with the same session and suffix keeps their places.
         /// Sets can't deadlock each other, whatever the order of their names. A waiting set already owns
-        /// its free locks. Needs version 0.3.0.
+        /// its free locks.
         ///
         /// Errors: as Acquire; LOCK_HELD with `only_if_free`; INVALID_ARGUMENT if the set is empty or too
         /// large, repeats a name, or has no `attempt`.
@@ -6666,9 +6647,9 @@ pub mod lock_client {
         }
         /// Sets the number of a semaphore's owners, overriding the `permits` in its claims. The number
         /// stays while the semaphore has no claims. If you lower it, the current owners stay until they
-        /// release. Needs feature level 2.
+        /// release.
         ///
-        /// Errors: INVALID_NAME, LIMIT_EXCEEDED, LEVEL_TOO_LOW; INVALID_ARGUMENT if `permits` is 0 while
+        /// Errors: INVALID_NAME, LIMIT_EXCEEDED; INVALID_ARGUMENT if `permits` is 0 while
         /// claims rely on the number that was set.
         pub async fn set_permits(
             &mut self,
@@ -6712,7 +6693,7 @@ pub mod lock_server {
         /// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
         /// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
         /// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
-        /// `value`. Needs version 0.4.0.
+        /// `value`.
         ///
         /// Without a token, the call opens the holder's session and queues its claim, unless they exist.
         /// With a token it creates nothing: it renews the session, or reports that the claim is lost.
@@ -6758,7 +6739,7 @@ pub mod lock_server {
         /// Claims several locks in one log entry, and waits until all are granted. If the call fails, the
         /// member withdraws all claims. A second call with the same session and suffix keeps their places.
         /// Sets can't deadlock each other, whatever the order of their names. A waiting set already owns
-        /// its free locks. Needs version 0.3.0.
+        /// its free locks.
         ///
         /// Errors: as Acquire; LOCK_HELD with `only_if_free`; INVALID_ARGUMENT if the set is empty or too
         /// large, repeats a name, or has no `attempt`.
@@ -6812,9 +6793,9 @@ pub mod lock_server {
         >;
         /// Sets the number of a semaphore's owners, overriding the `permits` in its claims. The number
         /// stays while the semaphore has no claims. If you lower it, the current owners stay until they
-        /// release. Needs feature level 2.
+        /// release.
         ///
-        /// Errors: INVALID_NAME, LIMIT_EXCEEDED, LEVEL_TOO_LOW; INVALID_ARGUMENT if `permits` is 0 while
+        /// Errors: INVALID_NAME, LIMIT_EXCEEDED; INVALID_ARGUMENT if `permits` is 0 while
         /// claims rely on the number that was set.
         async fn set_permits(
             &self,
@@ -6828,8 +6809,7 @@ pub mod lock_server {
     /// `create_revision` is its fencing token. Pass the token to the resource that the lock protects.
     /// The resource must refuse a token that is lower than the highest it has seen.
     ///
-    /// A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
-    /// must not begin or end with "/".
+    /// A lock's name is 1 to 1024 bytes of UTF-8 without control characters.
     #[derive(Debug)]
     pub struct LockServer<T> {
         inner: Arc<T>,
@@ -7387,14 +7367,14 @@ pub mod lock_server {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionOpenRequest {
-    /// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
+    /// How long the session lives without a renewal: 500 to 9000000000000 ms.
     #[prost(uint64, tag = "1")]
     pub ttl_ms: u64,
     /// Describes the client for operators, such as its host, program and process. At most 256 bytes.
     #[prost(string, tag = "2")]
     pub owner: ::prost::alloc::string::String,
     /// A lock to claim in the same log entry. The call doesn't wait for the lock, and can also fail as
-    /// Lock.TryAcquire does. Members before version 0.2.0 ignore this field.
+    /// Lock.TryAcquire does.
     #[prost(message, optional, tag = "3")]
     pub claim: ::core::option::Option<SessionClaim>,
 }
@@ -7574,7 +7554,7 @@ pub struct SessionInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ClaimsReport {
-    /// The member never lists claims, because its version is before 0.4.0.
+    /// The response says nothing about claims.
     Unsupported = 0,
     /// The lists have all of the session's claims.
     Complete = 1,

@@ -16,7 +16,7 @@ pub struct ResponseHeader {
     #[prost(uint64, tag = "4")]
     pub term: u64,
     /// A random number that tells two clusters of one name apart. A restored cluster gets a new one.
-    /// It is 0 until the cluster has had a leader and has reached feature level 4.
+    /// It is 0 until the cluster has had a leader.
     #[prost(fixed64, tag = "5")]
     pub instance_id: u64,
 }
@@ -24,11 +24,11 @@ pub struct ResponseHeader {
 /// responses to the session's last 64 sequence numbers. A retry gets the first response again and
 /// changes nothing.
 ///
-/// The kept responses of a session take at most 2 MiB (1.5 MiB before feature level 2), which is
-/// enough for one previous value. Beyond that, the cluster drops the oldest large ones. A retry of
-/// such a write fails with REPLY_NOT_KEPT and changes nothing: the write took effect once. In that
-/// error's metadata, "revision" is the revision after the write, and "succeeded" says whether a
-/// transaction's comparisons held.
+/// The kept responses of a session take at most 2 MiB, which is enough for one previous value.
+/// Beyond that, the cluster drops the oldest large ones. A retry of such a write fails with
+/// REPLY_NOT_KEPT and changes nothing: the write took effect once. In that error's metadata,
+/// "revision" is the revision after the write, and "succeeded" says whether a transaction's
+/// comparisons held.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestId {
     /// The session that sends the write; it must be alive. 0 with `write_id`.
@@ -335,14 +335,14 @@ pub struct MemberStatus {
     #[prost(string, tag = "33")]
     pub waits_for: ::prost::alloc::string::String,
     /// When the client port's certificate expires, in milliseconds since 1970. 0 if the port has no
-    /// TLS, or the member is of an earlier version.
+    /// TLS.
     #[prost(uint64, tag = "34")]
     pub client_certificate_ends_wall_ms: u64,
     /// The same for the peer port.
     #[prost(uint64, tag = "35")]
     pub peer_certificate_ends_wall_ms: u64,
-    /// The commit that the member was built from. Empty if the member is of version 0.1.0, or was
-    /// built from sources without their history.
+    /// The commit that the member was built from. Empty if the member was built from sources without
+    /// their history.
     #[prost(string, tag = "36")]
     pub commit: ::prost::alloc::string::String,
     /// The faults that this member has found, and that an operator must look at.
@@ -354,8 +354,7 @@ pub struct MemberStatus {
     /// The node ids of the members to which this member's calls keep failing.
     #[prost(uint64, repeated, tag = "39")]
     pub unreached: ::prost::alloc::vec::Vec<u64>,
-    /// The node ids in this member's newest configuration. Empty if its disk is empty, or it is of an
-    /// earlier version.
+    /// The node ids in this member's newest configuration. Empty if its disk is empty.
     #[prost(uint64, repeated, tag = "40")]
     pub member_ids: ::prost::alloc::vec::Vec<u64>,
     /// `host:port` for Redis clients. Empty if the member doesn't serve them.
@@ -367,8 +366,7 @@ pub struct MemberStatus {
     /// True if the member refuses writes and fresh reads because it has no contact with a majority.
     #[prost(bool, tag = "43")]
     pub cut_off: bool,
-    /// The member's last measurements of its links to the members that answer. Earlier versions send
-    /// none, and aren't measured.
+    /// The member's last measurements of its links to the members that answer.
     #[prost(message, repeated, tag = "44")]
     pub links: ::prost::alloc::vec::Vec<PeerLink>,
     /// The duration of the log's recent syncs, as a moving average. 0 if it is unknown.
@@ -411,7 +409,7 @@ pub struct ClusterFileChecksRequest {}
 pub struct ClusterFileChecksResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// Leaves out the members that don't answer, or are of an earlier version.
+    /// Leaves out the members that don't answer.
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<FileChecks>,
 }
@@ -459,8 +457,7 @@ pub struct ClusterMembersResponse {
     pub members: ::prost::alloc::vec::Vec<Member>,
     #[prost(uint64, tag = "3")]
     pub leader: u64,
-    /// The cluster's feature level, as this member has applied it. Earlier versions send 0, which
-    /// means a level below 2.
+    /// The cluster's feature level, as this member has applied it.
     #[prost(uint32, tag = "4")]
     pub level: u32,
 }
@@ -2587,7 +2584,7 @@ pub struct ElectionCampaignRequest {
     /// As in LockAcquireRequest. The suffix `priority.N` or `priority.N.ANYTHING` gives the candidate
     /// a priority from 0 to 65535, and needs an `attempt` other than 0. While the candidate is the
     /// first waiter and one of the next 64 has a higher priority, the member moves it to the back of
-    /// the queue, with a new token. Members before version 0.3.0 ignore priorities.
+    /// the queue, with a new token.
     #[prost(bytes = "bytes", tag = "3")]
     pub suffix: ::prost::bytes::Bytes,
     /// What observers see while this candidate leads. At most 65536 bytes.
@@ -3239,15 +3236,15 @@ pub struct RangeRequest {
     /// Reverse the order.
     #[prost(bool, tag = "11")]
     pub descending: bool,
-    /// Level 2. `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
+    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
     /// must not be set.
     #[prost(bool, tag = "12")]
     pub from_key: bool,
-    /// Level 2. The order of the entries; ties are ordered by key. The member scans the whole range
+    /// The order of the entries; ties are ordered by key. The member scans the whole range
     /// regardless of `limit`, and you can't page through the result. Not with `children`.
     #[prost(enumeration = "range_request::Sort", tag = "13")]
     pub sort: i32,
-    /// Level 2. This and the next three fields keep only keys that were created, or last changed,
+    /// This and the next three fields keep only keys that were created, or last changed,
     /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
     #[prost(uint64, tag = "14")]
     pub min_create_revision: u64,
@@ -3329,7 +3326,7 @@ pub struct PutRequest {
     /// 1 to 4096 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// 0 to 1572864 bytes; 1048576 before level 2.
+    /// 0 to 1572864 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
     /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
@@ -3346,11 +3343,11 @@ pub struct PutRequest {
     /// Optional. It makes the write safe to retry.
     #[prost(message, optional, tag = "6")]
     pub request_id: ::core::option::Option<RequestId>,
-    /// Level 2. Keep the key's value, to bind the key to another session. `value` must be empty, and
+    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
     /// the key must exist (KEY_ABSENT).
     #[prost(bool, tag = "7")]
     pub keep_value: bool,
-    /// Level 2. Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
+    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
     #[prost(bool, tag = "8")]
     pub keep_session: bool,
 }
@@ -3381,7 +3378,7 @@ pub struct DeleteRequest {
     /// Optional. It makes the write safe to retry.
     #[prost(message, optional, tag = "5")]
     pub request_id: ::core::option::Option<RequestId>,
-    /// Level 2. `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
+    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
     #[prost(bool, tag = "6")]
     pub from_key: bool,
 }
@@ -3405,7 +3402,7 @@ pub struct Compare {
     /// The key to compare; with `holds`, the lock's name.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// Level 2. This and the next two fields select a range, as in RangeRequest. Every key in it must
+    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
     /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
     /// (LIMIT_EXCEEDED). Not with `holds`.
     #[prost(bytes = "bytes", tag = "9")]
@@ -3500,7 +3497,7 @@ pub mod txn_op {
         Put(super::PutRequest),
         #[prost(message, tag = "3")]
         Delete(super::DeleteRequest),
-        /// Level 2. A nested transaction, with its own comparisons. `request_id` must not be set.
+        /// A nested transaction, with its own comparisons. `request_id` must not be set.
         /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
         /// and operations in all.
         #[prost(message, tag = "4")]
@@ -4346,9 +4343,6 @@ pub struct LockAcquireRequest {
     /// The number of this attempt, 1 to 2^63 - 1, or 0 to let the member number it. A retry that gives
     /// up withdraws a waiting claim even if a lower attempt's member has died. So add 1 for each
     /// retry, and never lower the number again for this session and suffix.
-    ///
-    /// Members up to feature level 4 need growing numbers for safety. With them, trust only the
-    /// response to the highest number.
     #[prost(uint64, tag = "8")]
     pub attempt: u64,
     /// Set it if Session.Open has just queued this claim, so that the member needn't write it to the
@@ -4570,7 +4564,7 @@ pub struct LockForceReleaseRequest {
     /// The claim's token. It ensures that you don't release the next owner's claim by mistake.
     #[prost(uint64, tag = "2")]
     pub token: u64,
-    /// The reason, for the audit trail; at most 1024 bytes. Needs feature level 3 unless it is empty.
+    /// The reason, for the audit trail; at most 1024 bytes.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -5278,14 +5272,14 @@ pub mod lock_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionOpenRequest {
-    /// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
+    /// How long the session lives without a renewal: 500 to 9000000000000 ms.
     #[prost(uint64, tag = "1")]
     pub ttl_ms: u64,
     /// Describes the client for operators, such as its host, program and process. At most 256 bytes.
     #[prost(string, tag = "2")]
     pub owner: ::prost::alloc::string::String,
     /// A lock to claim in the same log entry. The call doesn't wait for the lock, and can also fail as
-    /// Lock.TryAcquire does. Members before version 0.2.0 ignore this field.
+    /// Lock.TryAcquire does.
     #[prost(message, optional, tag = "3")]
     pub claim: ::core::option::Option<SessionClaim>,
 }
@@ -5452,7 +5446,7 @@ pub struct SessionInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ClaimsReport {
-    /// The member never lists claims, because its version is before 0.4.0.
+    /// The response says nothing about claims.
     Unsupported = 0,
     /// The lists have all of the session's claims.
     Complete = 1,

@@ -274,12 +274,12 @@ type MemberStatus struct {
 	// or the member lost its disk and must catch up before it votes again.
 	WaitsFor string `protobuf:"bytes,33,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	// When the client port's certificate expires, in milliseconds since 1970. 0 if the port has no
-	// TLS, or the member is of an earlier version.
+	// TLS.
 	ClientCertificateEndsWallMs uint64 `protobuf:"varint,34,opt,name=client_certificate_ends_wall_ms,json=clientCertificateEndsWallMs,proto3" json:"client_certificate_ends_wall_ms,omitempty"`
 	// The same for the peer port.
 	PeerCertificateEndsWallMs uint64 `protobuf:"varint,35,opt,name=peer_certificate_ends_wall_ms,json=peerCertificateEndsWallMs,proto3" json:"peer_certificate_ends_wall_ms,omitempty"`
-	// The commit that the member was built from. Empty if the member is of version 0.1.0, or was
-	// built from sources without their history.
+	// The commit that the member was built from. Empty if the member was built from sources without
+	// their history.
 	Commit string `protobuf:"bytes,36,opt,name=commit,proto3" json:"commit,omitempty"`
 	// The faults that this member has found, and that an operator must look at.
 	Alarms []*Alarm `protobuf:"bytes,37,rep,name=alarms,proto3" json:"alarms,omitempty"`
@@ -287,8 +287,7 @@ type MemberStatus struct {
 	Removed bool `protobuf:"varint,38,opt,name=removed,proto3" json:"removed,omitempty"`
 	// The node ids of the members to which this member's calls keep failing.
 	Unreached []uint64 `protobuf:"varint,39,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`
-	// The node ids in this member's newest configuration. Empty if its disk is empty, or it is of an
-	// earlier version.
+	// The node ids in this member's newest configuration. Empty if its disk is empty.
 	MemberIds []uint64 `protobuf:"varint,40,rep,packed,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
 	// `host:port` for Redis clients. Empty if the member doesn't serve them.
 	RedisAddress string `protobuf:"bytes,41,opt,name=redis_address,json=redisAddress,proto3" json:"redis_address,omitempty"`
@@ -296,8 +295,7 @@ type MemberStatus struct {
 	RedisTlsAddress string `protobuf:"bytes,42,opt,name=redis_tls_address,json=redisTlsAddress,proto3" json:"redis_tls_address,omitempty"`
 	// True if the member refuses writes and fresh reads because it has no contact with a majority.
 	CutOff bool `protobuf:"varint,43,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
-	// The member's last measurements of its links to the members that answer. Earlier versions send
-	// none, and aren't measured.
+	// The member's last measurements of its links to the members that answer.
 	Links []*PeerLink `protobuf:"bytes,44,rep,name=links,proto3" json:"links,omitempty"`
 	// The duration of the log's recent syncs, as a moving average. 0 if it is unknown.
 	SyncUs uint64 `protobuf:"varint,45,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`
@@ -827,7 +825,7 @@ func (*ClusterFileChecksRequest) Descriptor() ([]byte, []int) {
 type ClusterFileChecksResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Leaves out the members that don't answer, or are of an earlier version.
+	// Leaves out the members that don't answer.
 	Members       []*FileChecks `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1077,8 +1075,7 @@ type ClusterMembersResponse struct {
 	Header  *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Members []*Member              `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	Leader  uint64                 `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The cluster's feature level, as this member has applied it. Earlier versions send 0, which
-	// means a level below 2.
+	// The cluster's feature level, as this member has applied it.
 	Level         uint32 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -74,7 +74,7 @@ type ClusterClient interface {
 	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
 	// majority and has applied what is committed. A client that waits or watches here opens one such
 	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
-	// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+	// listen.
 	Heartbeats(ctx context.Context, in *ClusterHeartbeatsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterHeartbeatsResponse], error)
 }
 
@@ -266,7 +266,7 @@ type ClusterServer interface {
 	// Sends a heartbeat at once, and then several each second, but only while this member reaches a
 	// majority and has applied what is committed. A client that waits or watches here opens one such
 	// stream, and asks another member when a heartbeat is late. The pace falls as more clients
-	// listen. Members before version 0.8.0 answer UNIMPLEMENTED.
+	// listen.
 	Heartbeats(*ClusterHeartbeatsRequest, grpc.ServerStreamingServer[ClusterHeartbeatsResponse]) error
 	mustEmbedUnimplementedClusterServer()
 }

@@ -223,7 +223,7 @@ type ResponseHeader struct {
 	// The Raft term that the answering member knows.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	// A random number that tells two clusters of one name apart. A restored cluster gets a new one.
-	// It is 0 until the cluster has had a leader and has reached feature level 4.
+	// It is 0 until the cluster has had a leader.
 	InstanceId    uint64 `protobuf:"fixed64,5,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -298,11 +298,11 @@ func (x *ResponseHeader) GetInstanceId() uint64 {
 // responses to the session's last 64 sequence numbers. A retry gets the first response again and
 // changes nothing.
 //
-// The kept responses of a session take at most 2 MiB (1.5 MiB before feature level 2), which is
-// enough for one previous value. Beyond that, the cluster drops the oldest large ones. A retry of
-// such a write fails with REPLY_NOT_KEPT and changes nothing: the write took effect once. In that
-// error's metadata, "revision" is the revision after the write, and "succeeded" says whether a
-// transaction's comparisons held.
+// The kept responses of a session take at most 2 MiB, which is enough for one previous value.
+// Beyond that, the cluster drops the oldest large ones. A retry of such a write fails with
+// REPLY_NOT_KEPT and changes nothing: the write took effect once. In that error's metadata,
+// "revision" is the revision after the write, and "succeeded" says whether a transaction's
+// comparisons held.
 type RequestId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The session that sends the write; it must be alive. 0 with `write_id`.

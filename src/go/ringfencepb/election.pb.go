@@ -27,7 +27,7 @@ type ElectionCampaignRequest struct {
 	// As in LockAcquireRequest. The suffix `priority.N` or `priority.N.ANYTHING` gives the candidate
 	// a priority from 0 to 65535, and needs an `attempt` other than 0. While the candidate is the
 	// first waiter and one of the next 64 has a higher priority, the member moves it to the back of
-	// the queue, with a new token. Members before version 0.3.0 ignore priorities.
+	// the queue, with a new token.
 	Suffix []byte `protobuf:"bytes,3,opt,name=suffix,proto3" json:"suffix,omitempty"`
 	// What observers see while this candidate leads. At most 65536 bytes.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`

@@ -40,14 +40,13 @@ type ElectionClient interface {
 	Campaign(ctx context.Context, in *ElectionCampaignRequest, opts ...grpc.CallOption) (*ElectionCampaignResponse, error)
 	// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
 	// leader should then stop its work, resign, and campaign again. A leader without a priority counts
-	// as 0. A retry starts the time again. Needs version 0.3.0.
+	// as 0. A retry starts the time again.
 	//
 	// Errors: INVALID_NAME, LIMIT_EXCEEDED; TOKEN_STALE if the token doesn't lead, or stops leading.
 	AwaitSuccessor(ctx context.Context, in *ElectionAwaitSuccessorRequest, opts ...grpc.CallOption) (*ElectionAwaitSuccessorResponse, error)
 	// Changes the leader's value. Errors: TOKEN_STALE, NOT_OWNER.
 	Proclaim(ctx context.Context, in *ElectionProclaimRequest, opts ...grpc.CallOption) (*ElectionProclaimResponse, error)
-	// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value. Needs version
-	// 0.3.0.
+	// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value.
 	ProclaimOnce(ctx context.Context, in *ElectionProclaimOnceRequest, opts ...grpc.CallOption) (*ElectionProclaimResponse, error)
 	// Leaves the election, as its leader or as a waiting candidate. Errors: TOKEN_STALE, NOT_OWNER.
 	Resign(ctx context.Context, in *ElectionResignRequest, opts ...grpc.CallOption) (*ElectionResignResponse, error)
@@ -158,14 +157,13 @@ type ElectionServer interface {
 	Campaign(context.Context, *ElectionCampaignRequest) (*ElectionCampaignResponse, error)
 	// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
 	// leader should then stop its work, resign, and campaign again. A leader without a priority counts
-	// as 0. A retry starts the time again. Needs version 0.3.0.
+	// as 0. A retry starts the time again.
 	//
 	// Errors: INVALID_NAME, LIMIT_EXCEEDED; TOKEN_STALE if the token doesn't lead, or stops leading.
 	AwaitSuccessor(context.Context, *ElectionAwaitSuccessorRequest) (*ElectionAwaitSuccessorResponse, error)
 	// Changes the leader's value. Errors: TOKEN_STALE, NOT_OWNER.
 	Proclaim(context.Context, *ElectionProclaimRequest) (*ElectionProclaimResponse, error)
-	// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value. Needs version
-	// 0.3.0.
+	// As Proclaim, but safe to retry: a delayed attempt can't overwrite a later value.
 	ProclaimOnce(context.Context, *ElectionProclaimOnceRequest) (*ElectionProclaimResponse, error)
 	// Leaves the election, as its leader or as a waiting candidate. Errors: TOKEN_STALE, NOT_OWNER.
 	Resign(context.Context, *ElectionResignRequest) (*ElectionResignResponse, error)

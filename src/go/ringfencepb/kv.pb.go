@@ -155,13 +155,13 @@ type RangeRequest struct {
 	MinRevision uint64 `protobuf:"varint,10,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// Reverse the order.
 	Descending bool `protobuf:"varint,11,opt,name=descending,proto3" json:"descending,omitempty"`
-	// Level 2. `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
+	// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
 	// must not be set.
 	FromKey bool `protobuf:"varint,12,opt,name=from_key,json=fromKey,proto3" json:"from_key,omitempty"`
-	// Level 2. The order of the entries; ties are ordered by key. The member scans the whole range
+	// The order of the entries; ties are ordered by key. The member scans the whole range
 	// regardless of `limit`, and you can't page through the result. Not with `children`.
 	Sort RangeRequest_Sort `protobuf:"varint,13,opt,name=sort,proto3,enum=ringfence.v1.RangeRequest_Sort" json:"sort,omitempty"`
-	// Level 2. This and the next three fields keep only keys that were created, or last changed,
+	// This and the next three fields keep only keys that were created, or last changed,
 	// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
 	MinCreateRevision uint64  `protobuf:"varint,14,opt,name=min_create_revision,json=minCreateRevision,proto3" json:"min_create_revision,omitempty"`
 	MaxCreateRevision *uint64 `protobuf:"varint,15,opt,name=max_create_revision,json=maxCreateRevision,proto3,oneof" json:"max_create_revision,omitempty"`
@@ -397,7 +397,7 @@ type PutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 4096 bytes.
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// 0 to 1572864 bytes; 1048576 before level 2.
+	// 0 to 1572864 bytes.
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
 	// and unbinds a bound key.
@@ -409,10 +409,10 @@ type PutRequest struct {
 	PrevKv bool `protobuf:"varint,5,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	// Optional. It makes the write safe to retry.
 	RequestId *RequestId `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Level 2. Keep the key's value, to bind the key to another session. `value` must be empty, and
+	// Keep the key's value, to bind the key to another session. `value` must be empty, and
 	// the key must exist (KEY_ABSENT).
 	KeepValue bool `protobuf:"varint,7,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
-	// Level 2. Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
+	// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
 	KeepSession   bool `protobuf:"varint,8,opt,name=keep_session,json=keepSession,proto3" json:"keep_session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -577,7 +577,7 @@ type DeleteRequest struct {
 	PrevKv bool `protobuf:"varint,4,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	// Optional. It makes the write safe to retry.
 	RequestId *RequestId `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Level 2. `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
+	// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
 	FromKey       bool `protobuf:"varint,6,opt,name=from_key,json=fromKey,proto3" json:"from_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -733,7 +733,7 @@ type Compare struct {
 	//	*Compare_SessionId
 	//	*Compare_Holds
 	Target isCompare_Target `protobuf_oneof:"target"`
-	// Level 2. This and the next two fields select a range, as in RangeRequest. Every key in it must
+	// This and the next two fields select a range, as in RangeRequest. Every key in it must
 	// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
 	// (LIMIT_EXCEEDED). Not with `holds`.
 	RangeEnd      []byte `protobuf:"bytes,9,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
@@ -1020,7 +1020,7 @@ type TxnOp_Delete struct {
 }
 
 type TxnOp_Txn struct {
-	// Level 2. A nested transaction, with its own comparisons. `request_id` must not be set.
+	// A nested transaction, with its own comparisons. `request_id` must not be set.
 	// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
 	// and operations in all.
 	Txn *TxnRequest `protobuf:"bytes,4,opt,name=txn,proto3,oneof"`

@@ -35,10 +35,6 @@ const (
 //
 // An ordered map from byte strings to byte strings. Every committed change makes a new revision of
 // the whole map. You can read old revisions until they are compacted.
-//
-// Fields marked "Level 2" need a cluster at that feature level, and otherwise fail with
-// LEVEL_TOO_LOW. Members of older versions silently ignore them, so check
-// ClusterMembersResponse.level first if you may reach such a member.
 type KvClient interface {
 	// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
 	// REVISION_FUTURE, NO_LEADER.
@@ -65,12 +61,11 @@ type KvClient interface {
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
 	// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-	// an admin and level 3. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be
-	// stored; SESSION_UNKNOWN, SESSION_EXPIRED, LEVEL_TOO_LOW (FAILED_PRECONDITION).
+	// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+	// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
 	ImportNodes(ctx context.Context, in *ImportNodesRequest, opts ...grpc.CallOption) (*ImportNodesResponse, error)
-	// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin and
-	// level 4. Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid;
-	// LIMIT_EXCEEDED; LEVEL_TOO_LOW (FAILED_PRECONDITION).
+	// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+	// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
 	SetNodeAcl(ctx context.Context, in *SetNodeAclRequest, opts ...grpc.CallOption) (*SetNodeAclResponse, error)
 }
 
@@ -178,10 +173,6 @@ func (c *kvClient) SetNodeAcl(ctx context.Context, in *SetNodeAclRequest, opts .
 //
 // An ordered map from byte strings to byte strings. Every committed change makes a new revision of
 // the whole map. You can read old revisions until they are compacted.
-//
-// Fields marked "Level 2" need a cluster at that feature level, and otherwise fail with
-// LEVEL_TOO_LOW. Members of older versions silently ignore them, so check
-// ClusterMembersResponse.level first if you may reach such a member.
 type KvServer interface {
 	// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
 	// REVISION_FUTURE, NO_LEADER.
@@ -208,12 +199,11 @@ type KvServer interface {
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
 	// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-	// an admin and level 3. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be
-	// stored; SESSION_UNKNOWN, SESSION_EXPIRED, LEVEL_TOO_LOW (FAILED_PRECONDITION).
+	// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+	// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
 	ImportNodes(context.Context, *ImportNodesRequest) (*ImportNodesResponse, error)
-	// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin and
-	// level 4. Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid;
-	// LIMIT_EXCEEDED; LEVEL_TOO_LOW (FAILED_PRECONDITION).
+	// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+	// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
 	SetNodeAcl(context.Context, *SetNodeAclRequest) (*SetNodeAclResponse, error)
 	mustEmbedUnimplementedKvServer()
 }

@@ -364,9 +364,6 @@ type LockAcquireRequest struct {
 	// The number of this attempt, 1 to 2^63 - 1, or 0 to let the member number it. A retry that gives
 	// up withdraws a waiting claim even if a lower attempt's member has died. So add 1 for each
 	// retry, and never lower the number again for this session and suffix.
-	//
-	// Members up to feature level 4 need growing numbers for safety. With them, trust only the
-	// response to the highest number.
 	Attempt uint64 `protobuf:"varint,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Set it if Session.Open has just queued this claim, so that the member needn't write it to the
 	// log again. It is ignored unless `attempt` is 1 and the call is pipelined. Never resend it.
@@ -1535,7 +1532,7 @@ type LockForceReleaseRequest struct {
 	Name  []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The claim's token. It ensures that you don't release the next owner's claim by mistake.
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// The reason, for the audit trail; at most 1024 bytes. Needs feature level 3 unless it is empty.
+	// The reason, for the audit trail; at most 1024 bytes.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -38,13 +38,12 @@ const (
 // `create_revision` is its fencing token. Pass the token to the resource that the lock protects.
 // The resource must refuse a token that is lower than the highest it has seen.
 //
-// A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
-// must not begin or end with "/".
+// A lock's name is 1 to 1024 bytes of UTF-8 without control characters.
 type LockClient interface {
 	// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
 	// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
 	// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
-	// `value`. Needs version 0.4.0.
+	// `value`.
 	//
 	// Without a token, the call opens the holder's session and queues its claim, unless they exist.
 	// With a token it creates nothing: it renews the session, or reports that the claim is lost.
@@ -72,7 +71,7 @@ type LockClient interface {
 	// Claims several locks in one log entry, and waits until all are granted. If the call fails, the
 	// member withdraws all claims. A second call with the same session and suffix keeps their places.
 	// Sets can't deadlock each other, whatever the order of their names. A waiting set already owns
-	// its free locks. Needs version 0.3.0.
+	// its free locks.
 	//
 	// Errors: as Acquire; LOCK_HELD with `only_if_free`; INVALID_ARGUMENT if the set is empty or too
 	// large, repeats a name, or has no `attempt`.
@@ -90,9 +89,9 @@ type LockClient interface {
 	ForceRelease(ctx context.Context, in *LockForceReleaseRequest, opts ...grpc.CallOption) (*LockReleaseResponse, error)
 	// Sets the number of a semaphore's owners, overriding the `permits` in its claims. The number
 	// stays while the semaphore has no claims. If you lower it, the current owners stay until they
-	// release. Needs feature level 2.
+	// release.
 	//
-	// Errors: INVALID_NAME, LIMIT_EXCEEDED, LEVEL_TOO_LOW; INVALID_ARGUMENT if `permits` is 0 while
+	// Errors: INVALID_NAME, LIMIT_EXCEEDED; INVALID_ARGUMENT if `permits` is 0 while
 	// claims rely on the number that was set.
 	SetPermits(ctx context.Context, in *LockSetPermitsRequest, opts ...grpc.CallOption) (*LockSetPermitsResponse, error)
 }
@@ -213,13 +212,12 @@ func (c *lockClient) SetPermits(ctx context.Context, in *LockSetPermitsRequest, 
 // `create_revision` is its fencing token. Pass the token to the resource that the lock protects.
 // The resource must refuse a token that is lower than the highest it has seen.
 //
-// A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
-// must not begin or end with "/".
+// A lock's name is 1 to 1024 bytes of UTF-8 without control characters.
 type LockServer interface {
 	// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
 	// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
 	// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
-	// `value`. Needs version 0.4.0.
+	// `value`.
 	//
 	// Without a token, the call opens the holder's session and queues its claim, unless they exist.
 	// With a token it creates nothing: it renews the session, or reports that the claim is lost.
@@ -247,7 +245,7 @@ type LockServer interface {
 	// Claims several locks in one log entry, and waits until all are granted. If the call fails, the
 	// member withdraws all claims. A second call with the same session and suffix keeps their places.
 	// Sets can't deadlock each other, whatever the order of their names. A waiting set already owns
-	// its free locks. Needs version 0.3.0.
+	// its free locks.
 	//
 	// Errors: as Acquire; LOCK_HELD with `only_if_free`; INVALID_ARGUMENT if the set is empty or too
 	// large, repeats a name, or has no `attempt`.
@@ -265,9 +263,9 @@ type LockServer interface {
 	ForceRelease(context.Context, *LockForceReleaseRequest) (*LockReleaseResponse, error)
 	// Sets the number of a semaphore's owners, overriding the `permits` in its claims. The number
 	// stays while the semaphore has no claims. If you lower it, the current owners stay until they
-	// release. Needs feature level 2.
+	// release.
 	//
-	// Errors: INVALID_NAME, LIMIT_EXCEEDED, LEVEL_TOO_LOW; INVALID_ARGUMENT if `permits` is 0 while
+	// Errors: INVALID_NAME, LIMIT_EXCEEDED; INVALID_ARGUMENT if `permits` is 0 while
 	// claims rely on the number that was set.
 	SetPermits(context.Context, *LockSetPermitsRequest) (*LockSetPermitsResponse, error)
 	mustEmbedUnimplementedLockServer()

@@ -24,7 +24,7 @@ const (
 type ClaimsReport int32
 
 const (
-	// The member never lists claims, because its version is before 0.4.0.
+	// The response says nothing about claims.
 	ClaimsReport_CLAIMS_REPORT_UNSUPPORTED ClaimsReport = 0
 	// The lists have all of the session's claims.
 	ClaimsReport_CLAIMS_REPORT_COMPLETE ClaimsReport = 1
@@ -77,12 +77,12 @@ func (ClaimsReport) EnumDescriptor() ([]byte, []int) {
 
 type SessionOpenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
+	// How long the session lives without a renewal: 500 to 9000000000000 ms.
 	TtlMs uint64 `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Describes the client for operators, such as its host, program and process. At most 256 bytes.
 	Owner string `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
 	// A lock to claim in the same log entry. The call doesn't wait for the lock, and can also fail as
-	// Lock.TryAcquire does. Members before version 0.2.0 ignore this field.
+	// Lock.TryAcquire does.
 	Claim         *SessionClaim `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
