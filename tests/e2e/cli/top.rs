@@ -99,7 +99,8 @@ async fn native_calls_count_over_grpc_and_over_links() {
     assert_load(&row, "app/grpc/", 1, 1);
     assert_eq!([calls(&row, "grpc", "Kv/Put"), calls(&row, "grpc", "Session/Renew")], [2, 1], "{row}");
     drop(watch);
-    node.session.close(with_header("token", &plain, v1::SessionCloseRequest { session_id: session })).await.unwrap();
+    let close = v1::SessionCloseRequest { session_id: session, outcome: None };
+    node.session.close(with_header("token", &plain, close)).await.unwrap();
     let open = |top: &Value| json!([caller(top, "plain")["watches"], caller(top, "plain")["sessions"]]);
     poll("the ends", async || open(&admin.object(&TOP).await), |open| *open == json!([0, 0])).await;
 
