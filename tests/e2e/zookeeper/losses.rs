@@ -87,3 +87,24 @@ async fn only_an_admin_closes_a_session_and_only_a_reader_sees_its_nodes() {
     assert!(alice.text(&["lock", "history"]).await.contains("lost: alice closed its session"));
     assert_eq!(other.object(&["lock", "history"]).await["holds"], json!([]));
 }
+
+#[tokio::test]
+async fn the_history_quotes_a_nodes_value_only_to_a_caller_who_may_read_past_acls() {
+    let cluster = TestCluster::of(cluster(1)).await;
+    let alice = roles_on(&cluster, &[("bob", &["--read", "zk/*"])]).await;
+    alice.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
+    alice.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    let mut holder = Zk::open(&cluster, 1).await;
+    holder.all([create("/job", "private", EPHEMERAL)]).await;
+    alice.text(&["session", "close", &id(&holder)]).await;
+    let home = tempfile::tempdir().unwrap();
+    let bob = Cli::of(&cluster).at_home(home.path());
+    bob.text(&["login", "bob", "--password-file", &write_file(home.path(), "password", "secret")]).await;
+
+    for command in [&["lock", "history"][..], &["lock", "history", "zk/job"]] {
+        assert!(alice.text(command).await.contains("private"));
+        let answer = bob.object(command).await;
+        assert_eq!(column(&answer["holds"], "name"), json!(["zk/job"]));
+        assert!(!answer.to_string().contains("private"), "{answer}");
+    }
+}

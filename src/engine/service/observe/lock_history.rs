@@ -152,6 +152,11 @@ async fn gather(
     if service.level() < LEVEL_OUTCOMES {
         answer.outcomes_since_wall_ms = 0;
     }
+    // A holder's words quote its node's value, which the node's ACL may protect.
+    let read = service.permissions()?.read;
+    for hold in answer.holds.iter_mut().filter(|hold| is_node(hold) && !read.contains(&hold.name)) {
+        hold.holder = description::holder(&hold.session_owner, SessionId(hold.session_id), &[]);
+    }
     Ok(answer)
 }
 
