@@ -1,6 +1,6 @@
 //! Turns a connection's address, certificate and credentials into its identities.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -56,6 +56,8 @@ pub struct Certificate {
 /// A connection's identities, and the state of its SASL login while one is in progress.
 pub struct Login {
     pub ids: Vec<Identity>,
+    /// The first login with its scheme, such as `sasl:anna`. The history of keys shows it.
+    pub name: Option<Arc<String>>,
     sasl: Exchange,
 }
 
@@ -72,7 +74,7 @@ impl Login {
             ids.dedup();
             ids.extend((settings.x509_superuser.as_ref() == Some(subject)).then_some(Identity::Superuser));
         }
-        Self { ids, sasl: Exchange::default() }
+        Self { ids, name: None, sasl: Exchange::default() }
     }
 
     /// Adds the identity that the credentials of an `addAuth` prove.
@@ -83,7 +85,12 @@ impl Login {
                 let user = user_of(&text);
                 let id = format!("{user}:{}", STANDARD.encode(Sha1::digest(credentials)));
                 let is_superuser = settings.super_digest.as_ref() == Some(&id);
-                Ok(self.add(user, format!("digest:{id}"), is_superuser)?)
+                self.add(user, format!("digest:{id}"), is_superuser)?;
+                // Credentials without a colon are all secret.
+                if text.contains(':') {
+                    self.name.get_or_insert_with(|| Arc::new(format!("digest:{user}")));
+                }
+                Ok(())
             }
             "ensemble" => Ok(()),
             // There is nothing to add: the connection got these identities when it was opened.
@@ -97,6 +104,7 @@ impl Login {
         let Step { token, user } = self.sasl.step(token, settings.sasl_users.as_ref())?;
         if let Some(user) = user {
             self.add(&user, format!("sasl:{user}"), settings.sasl_superusers.contains(&user)).map_err(Failure::Over)?;
+            self.name.get_or_insert_with(|| Arc::new(format!("sasl:{user}")));
         }
         Ok(token.into())
     }

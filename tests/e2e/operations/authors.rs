@@ -10,7 +10,7 @@ use ringfence_harness::{
     wait::poll,
     zookeeper::{self, Zk},
 };
-use ringfence_zookeeper_wire::Request;
+use ringfence_zookeeper_wire::{Request, flags::EPHEMERAL};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -74,10 +74,14 @@ async fn every_protocol_names_its_client_and_an_expiry_says_so() {
     assert_eq!(all, [local, "key_expiry"]);
 
     let mut zk = Zk::open(&cluster, 1).await;
+    zk.call(Request::Auth { scheme: "digest".into(), credentials: bytes("only-a-secret") }).await.unwrap();
     zk.all([zookeeper::create("/n", "1", 0)]).await;
     zk.call(Request::Auth { scheme: "digest".into(), credentials: bytes("anna:secret") }).await.unwrap();
     zk.all([zookeeper::delete("/n")]).await;
     assert_eq!(authors(&cli, "zk/n").await, [local, "client digest:anna 127.0.0.1"]);
+    zk.all([zookeeper::create("/e", "", EPHEMERAL)]).await;
+    zk.all([Request::CloseSession]).await;
+    assert_eq!(authors(&cli, "zk/e").await, ["client digest:anna 127.0.0.1"; 2]);
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ impl Service {
         self.require(&Need::Role).await?;
         request.by =
             authorization::caller(self.member(), self.principal(), &request.command, rules).filter(|_| rules > 0);
-        request.writer = authorization::writer(member, self.principal(), &request.command);
+        request.writer = authorization::writer(member, self.principal());
         let Reply::Tree(TreeReply { results, .. }) = member.proposer.propose_one(request).await?? else {
             return Err(ServiceError::UnexpectedReply);
         };

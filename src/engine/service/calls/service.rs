@@ -344,6 +344,12 @@ impl Service {
         Self { client: client.map(Arc::from), ..self.clone() }
     }
 
+    /// Returns a service whose writes have this author, unless its caller has a user's name.
+    #[must_use]
+    pub fn with_alias(&self, alias: Arc<String>) -> Self {
+        Self { principal: self.principal.clone().alias(alias), ..self.clone() }
+    }
+
     pub(super) fn client(&self) -> Option<&str> {
         self.client.as_deref()
     }

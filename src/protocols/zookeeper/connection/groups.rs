@@ -33,7 +33,11 @@ impl Connection<'_> {
         });
         let closes = matches!(commands[..], [Command::CloseSession { .. }]);
         let first = RequestId { session, sequence: self.sequence };
-        let written = service.write_in_order(commands, first, self.client.connection);
+        let connection = self.client.connection;
+        let written = match self.login.name.clone().map(|name| service.with_alias(name)) {
+            Some(named) => Box::pin(async move { named.write_in_order(commands, first, connection).await }),
+            None => service.write_in_order(commands, first, connection),
+        };
         assert!(self.group.is_none(), "a resent group could follow the next one");
         self.group = Some(if closes {
             // The reply to `closeSession` must follow the events for the deleted ephemeral nodes,

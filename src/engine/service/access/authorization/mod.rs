@@ -67,7 +67,7 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
         member.confirm(check).await?;
         leases::allow(member, principal, request).await?;
     }
-    let mut allowed = Request { writer: writer(member, principal, &request.command), ..request.clone() };
+    let mut allowed = Request { writer: writer(member, principal), ..request.clone() };
     match &mut allowed.command {
         Command::OpenSession(opened) if has_rules => opened.principal = principal.name().to_owned(),
         Command::Txn(txn) if enforced => spare_claims(member, principal, txn),

@@ -29,6 +29,8 @@ pub struct Principal {
     /// have one.
     trace: Option<Arc<Trace>>,
     address: Option<IpAddr>,
+    /// A ZooKeeper client's login. It names an author, and grants nothing.
+    alias: Option<Arc<String>>,
 }
 
 /// A callback that checks whether a user's stored password record still matches the password that
@@ -105,6 +107,16 @@ impl Principal {
     #[must_use]
     pub(crate) fn at(self, address: Option<IpAddr>) -> Self {
         Self { address: address.map(|address| address.to_canonical()), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn alias(self, alias: Arc<String>) -> Self {
+        Self { alias: Some(alias), ..self }
+    }
+
+    /// The user's name, or else the alias.
+    pub(super) fn author(&self) -> &str {
+        self.alias.as_deref().filter(|_| self.name().is_empty()).map_or(self.name(), String::as_str)
     }
 
     /// The address that the caller's connection comes from, never as IPv4 mapped into IPv6. `None`
@@ -239,7 +251,7 @@ impl Principal {
 
 impl From<Identity> for Principal {
     fn from(identity: Identity) -> Self {
-        Self { identity: Arc::new(identity), trace: None, address: None }
+        Self { identity: Arc::new(identity), trace: None, address: None, alias: None }
     }
 }
 
