@@ -163,6 +163,9 @@ fn notes(history: &LockHistoryResponse, args: &HistoryArgs) -> Vec<String> {
     let since = moment(history.lost_since_wall_ms);
     let has_other_names = !args.prefix && history.holds.iter().any(|hold| hold.name != name);
     let is_of_nodes = !name.is_empty() && (is_zookeeper(name) || has_other_names);
+    let wants_outcomes = !is_of_nodes && (args.failed || history.all_since_wall_ms > 0);
+    let lacks_outcomes =
+        wants_outcomes && history.outcomes_since_wall_ms > history.lost_since_wall_ms.max(args.since.unwrap_or(0));
     notes.push(match history.all_since_wall_ms {
         _ if is_of_nodes => format!(
             "The record begins at {since}. It has the lost nodes that you may read, on members from 0.6.0 on, recent \
@@ -173,16 +176,20 @@ fn notes(history: &LockHistoryResponse, args: &HistoryArgs) -> Vec<String> {
              {}. Times are in UTC.",
             moment(all)
         ),
-        all if all <= history.lost_since_wall_ms => format!("The record is complete since {since}. Times are in UTC."),
+        all if all <= history.lost_since_wall_ms => {
+            let verb = if lacks_outcomes { "has all lost holds" } else { "is complete" };
+            format!("The record {verb} since {since}. Times are in UTC.")
+        }
         all => format!(
             "Lost holds and outcomes are on record since {since}, and the other holds since {}. Times are in UTC.",
             moment(all)
         ),
     });
-    let wants_outcomes = !is_of_nodes && (args.failed || history.all_since_wall_ms > 0);
-    if wants_outcomes && history.outcomes_since_wall_ms > history.lost_since_wall_ms.max(args.since.unwrap_or(0)) {
+    if lacks_outcomes {
         let since = moment(history.outcomes_since_wall_ms);
-        notes.push(format!("Before {since}, outcomes may be missing: first of all those of the busiest jobs."));
+        notes.push(format!(
+            "Before {since}, outcomes may be missing: the cluster was older, or has dropped those of its busiest jobs."
+        ));
     }
     for (periods, why) in [
         (&history.gaps, "no member that answered has a record of that time"),

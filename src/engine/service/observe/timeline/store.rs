@@ -90,7 +90,7 @@ impl History {
         let Some(search) = Search::of(search) else { return LockRecords::default() };
         let mut found = self.settled().archive.find(&search);
         // Memory also has the losses of an overflow.
-        if search.wanted.prefix {
+        if search.wanted.prefix || (search.wanted.failed && !search.has_names()) {
             let snapshot = self.holds.snapshot();
             found.holds.extend(newest_below(&snapshot, &search));
             found.all_since_wall_ms = snapshot.since_wall_ms;
@@ -197,7 +197,7 @@ impl History {
     }
 }
 
-/// Returns enough of the newest holds of a search by prefix.
+/// Returns enough of the newest holds of a search that covers many locks.
 fn newest_below(snapshot: &HoldsSnapshot, search: &Search<'_>) -> Vec<RecordedHold> {
     let mut found: Vec<RecordedHold> = Vec::new();
     for hold in snapshot.newest_first().filter(|hold| search.wants_lock(hold.name) && search.wants_end(hold)) {
