@@ -10,8 +10,12 @@ use crate::context::{Context, Done};
 use crate::output::{Object, aligned, escape, failure::Failure, size};
 
 const REFRESH: Duration = Duration::from_secs(2);
-/// Moves the cursor to the top, and clears the screen.
-const CLEAR: &str = "\x1b[H\x1b[J";
+/// Clears the screen, and makes the terminal cut long lines.
+const BEGIN: &str = "\x1b[H\x1b[J\x1b[?7l";
+/// Moves to the next line and clears it. Unlike a newline, it never scrolls the busiest callers away.
+const NEXT_LINE: &str = "\x1b[E\x1b[K";
+/// Wraps lines again, and moves up to make room for the final newline.
+const END: &str = "\x1b[?7h\x1b[A";
 /// The table shows at most this many of a caller's calls, and as many prefixes.
 const DETAILS_MAX: usize = 2;
 /// After the busiest call or prefix, the table shows only those with at least this share.
@@ -34,7 +38,7 @@ pub async fn run(context: &Context, args: &TopArgs) -> Done {
     }
     let mut screen = text(&top);
     loop {
-        context.output.line(&format!("{CLEAR}{screen}"))?;
+        context.output.line(&format!("{BEGIN}{}{NEXT_LINE}{END}", screen.replace('\n', NEXT_LINE)))?;
         tokio::time::sleep(REFRESH).await;
         screen = match cluster.top(order, args.limit).await {
             Ok(top) => text(&top),
