@@ -24,7 +24,7 @@ async fn metric(cluster: &TestCluster, id: u64, series: &str) -> Option<f64> {
 #[tokio::test]
 async fn each_attempt_keeps_its_outcome_through_a_failover_and_a_restart_of_all_members() {
     let builder = TestCluster::steady(3).http().setting("snapshot_entries", 100);
-    let cluster = TestCluster::of(builder.setting("monitored_jobs", "nightly, idle=1h")).await;
+    let cluster = TestCluster::of(builder.setting("monitored_jobs", "nightly=26h, idle=1h")).await;
     cluster.level().await;
     let alice = roles_on(&cluster, &[("bob", &["--lock", "nightly/*"])]).await;
     let run = async |name, script| alice.run(&["once", name, "--", "sh", "-c", script]).await.status.code();

@@ -167,7 +167,7 @@ fn documented() -> BTreeSet<String> {
 
 /// Starts a cluster and runs some load of every kind. Returns the cluster and the leader's metrics.
 async fn busy() -> (TestCluster, String) {
-    let cluster = TestCluster::of(TestCluster::steady(3).http().tls().setting("monitored_jobs", "nightly")).await;
+    let cluster = TestCluster::of(TestCluster::steady(3).http().tls().setting("monitored_jobs", "nightly=26h")).await;
     let leader = cluster.leader().await;
     let mut raw = cluster.raw(leader);
     let (session, other) = (raw.open(10_000).await.unwrap(), raw.open(10_000).await.unwrap());

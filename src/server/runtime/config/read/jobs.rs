@@ -1,7 +1,5 @@
 //! Reads the list of monitored jobs.
 
-use std::time::Duration;
-
 use ringfence_input::values::positive_duration;
 use ringfence_service::MonitoredJob;
 
@@ -10,8 +8,6 @@ use super::Reader;
 const KEY: &str = "monitored_jobs";
 /// Each job makes two time series on each member, and is compared with each success.
 const JOBS_MAX: usize = 1000;
-/// A daily job may start late, or take two hours.
-const OVERDUE_AFTER_DEFAULT: Duration = Duration::from_secs(26 * 3600);
 
 impl Reader<'_> {
     pub fn monitored_jobs(&mut self) -> Option<Vec<MonitoredJob>> {
@@ -23,13 +19,14 @@ impl Reader<'_> {
 fn parse(text: &str) -> Result<Vec<MonitoredJob>, String> {
     let mut jobs: Vec<MonitoredJob> = Vec::new();
     for part in text.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty()) {
-        let (name, overdue_after) = match part.rsplit_once('=') {
-            Some((name, time)) => (name.trim(), positive_duration(time).map_err(|why| format!("has {part:?}: {why}"))?),
-            None => (part, OVERDUE_AFTER_DEFAULT),
-        };
+        let (name, time) = part.rsplit_once('=').map_or(("", ""), |(name, time)| (name.trim(), time));
         if name.is_empty() || name.contains('=') || name.trim_end_matches('*').contains('*') {
             return Err(format!("has {part:?}; write NAME=TIME or NAME*=TIME, with commas between the jobs"));
         }
+        if !time.contains(char::is_alphabetic) {
+            return Err(format!("has {part:?}; give the time a unit, such as 26h"));
+        }
+        let overdue_after = positive_duration(time).map_err(|why| format!("has {part:?}: {why}"))?;
         if jobs.iter().any(|job| job.name == name) {
             return Err(format!("has {name:?} twice"));
         }
@@ -47,10 +44,18 @@ mod tests {
 
     #[test]
     fn a_list_is_read_as_people_type_it_or_names_its_flaw() {
-        let jobs = parse(" Nightly ,report/* = 1h 30m,\r\n").unwrap();
+        let jobs = parse(" Nightly=26H ,report/* = 1h 30m,\r\n").unwrap();
         let read: Vec<_> = jobs.iter().map(|job| (job.name.as_str(), job.overdue_after.as_secs())).collect();
         assert_eq!(read, [("Nightly", 26 * 3600), ("report/*", 5400)]);
-        for (text, flaw) in [("a=1h b=2h", "commas"), ("a=soon", "a=soon"), ("a, a=1h", "twice"), ("*/a", "NAME*")] {
+        let flaws = [
+            ("a=1h b=2h", "commas"),
+            ("a=soon", "a=soon"),
+            ("a=2h, a=1h", "twice"),
+            ("*/a=1h", "NAME*"),
+            ("nightly:26h", "NAME=TIME"),
+            ("nightly=26", "a unit"),
+        ];
+        for (text, flaw) in flaws {
             assert!(parse(text).unwrap_err().contains(flaw), "{text}");
         }
     }
