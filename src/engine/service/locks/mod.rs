@@ -161,10 +161,10 @@ impl Service {
         for claim in &*claims {
             member.check(&request(claim)).await?;
         }
-        #[cfg(madsim)]
-        ringfence_probes::plant!(LastCallTakesClaim => return Ok(requests.into_iter().chain(claims.iter().map(request)).collect()));
         let id = rand::random_range(1..=u64::MAX);
         for claim in &mut *claims {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(LastCallTakesClaim => continue);
             claim.call = id;
             unnumbered::number(claim, member.replica.applied());
             if until == Until::Queued {

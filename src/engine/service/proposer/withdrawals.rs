@@ -96,7 +96,7 @@ pub fn call_claims(claims: &[Claim]) -> Option<CallClaims> {
     Some(CallClaims { names, session: first.session, suffix: first.suffix.clone(), call: call_of(first) })
 }
 
-/// The planted mistake's request, which releases a claim unless another attempt has taken it over.
+/// The request that releases a claim unless another attempt has taken it over.
 #[cfg(madsim)]
 fn release_of(claim: &Claim) -> Request {
     let which = ringfence_core::Which::Attempt { suffix: claim.suffix.clone(), attempt: claim.attempt };
