@@ -6,8 +6,8 @@
 //! older version. If a member is added meanwhile and doesn't support the new level, that member
 //! stops and logs which version to install.
 //!
-//! No member serves below [`LEVEL_SERVED_MIN`], so a leader raises an older cluster that far even if
-//! members are silent. Raft counts only the votes of members that support that level.
+//! No member serves below [`LEVEL_SERVED_MIN`], so a leader raises an older cluster that far even
+//! if members are silent. Raft counts only the votes of members that support that level.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -15,8 +15,8 @@ impl Client {
     /// descendants. The caller must be an admin.
     ///
     /// # Errors
-    /// A refusal if the node doesn't exist, or the ACL is invalid. After any other error, some nodes
-    /// may already have the new ACL. It is safe to repeat the call.
+    /// A refusal if the node doesn't exist, or the ACL is invalid. After any other error, some
+    /// nodes may already have the new ACL. It is safe to repeat the call.
     pub async fn set_node_acl(&self, path: &str, acl: Vec<NodeAclEntry>, recursive: bool) -> Result<u64> {
         let plan = self.write("set ACL", Safety::Once);
         Ok(self.call(plan, v1::SetNodeAclRequest { path: path.to_owned(), acl, recursive }).await?.body.nodes)
