@@ -319,7 +319,9 @@ async fn it_updates_in_a_terminal_and_prints_once_into_a_pipe() {
         cli.program("python3", &["-c", "import pty, sys; pty.spawn(sys.argv[1:])", &program, "cluster", "top"]);
     let mut terminal = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = printed(&mut terminal);
-    assert!(next_line(&mut lines).await.starts_with("\u{1b}[H\u{1b}[JRequests in the last"));
+    let screen = next_line(&mut lines).await;
+    assert!(screen.starts_with("\u{1b}[H\u{1b}[J\u{1b}[?7lRequests in the last"), "{screen:?}");
+    assert!(screen.contains("(anonymous)"), "a newline among the rows would scroll a small screen: {screen:?}");
     cli.text(&["kv", "put", "fresh/a", "1"]).await;
     within("the update", async { while !next_line(&mut lines).await.contains("fresh/*") {} }).await;
     terminal.stdin.as_mut().unwrap().write_all(b"\x03").await.unwrap();

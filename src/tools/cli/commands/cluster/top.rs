@@ -12,8 +12,9 @@ use crate::output::{Object, aligned, escape, failure::Failure, size};
 const REFRESH: Duration = Duration::from_secs(2);
 /// Clears the screen, and makes the terminal cut long lines.
 const BEGIN: &str = "\x1b[H\x1b[J\x1b[?7l";
-/// Moves to the next line and clears it. Unlike a newline, it never scrolls the busiest callers away.
-const NEXT_LINE: &str = "\x1b[E\x1b[K";
+/// Moves to the next line and clears it. Unlike a newline, it never scrolls the first rows away. A
+/// cut line shows its last character at the edge, so that is a space.
+const NEXT_LINE: &str = " \x1b[E\x1b[K";
 /// Wraps lines again, and moves up to make room for the final newline.
 const END: &str = "\x1b[?7h\x1b[A";
 /// The table shows at most this many of a caller's calls, and as many prefixes.
