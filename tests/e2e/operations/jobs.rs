@@ -122,6 +122,26 @@ async fn a_library_and_a_plain_client_report_outcomes_and_a_prefix_pages_through
 }
 
 #[tokio::test]
+async fn the_newest_failure_is_listed_after_more_outcomes_than_a_minute_keeps() {
+    let cluster = TestCluster::of(TestCluster::steady(1)).await;
+    cluster.level().await;
+    let fail = async |name: String, times: usize| {
+        let mut node = cluster.raw(1);
+        let session_id = node.open(600_000).await.unwrap();
+        for _ in 0..times {
+            let token = node.try_lock(&name, session_id).await.unwrap().token;
+            let outcome = Some(Outcome::ExitCode(1).into());
+            node.lock.release(LockReleaseRequest { outcome, ..raw::release(&name, session_id, token) }).await.unwrap();
+        }
+    };
+    futures::future::join_all((0..100).map(|job| fail(format!("busy/{job}"), 55))).await;
+    fail("busy/0".to_owned(), 1).await;
+    let cli = Cli::of(&cluster);
+    let newest = history(&cli, "busy/0 --failed --limit 1", &["name", "token"]).await;
+    assert_eq!(history(&cli, "--failed --limit 1", &["name", "token"]).await, newest);
+}
+
+#[tokio::test]
 async fn the_trail_records_backups_and_outcomes_and_a_metric_has_the_last_backup() {
     let place = tempfile::tempdir().unwrap();
     let trail = place.path().join("audit.log");
