@@ -29,6 +29,7 @@ Examples:
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Database {
     /// PostgreSQL.
+    #[value(alias = "postgresql")]
     Postgres,
     /// MySQL 8.0.29 or later, or MariaDB.
     Mysql,
