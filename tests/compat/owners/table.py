@@ -181,7 +181,7 @@ EXAMPLES = [
 EXCUSES = {
     "It holds no lock": [
         "locks.md:.owners(", "fenced-databases.md:s3.py", "simulation.md:World",
-        "simulation.md:Scenario {",
+        "simulation.md:Scenario {", "operations.md:cluster top --once",
     ],
     "It only shows the request. The programs of docs/examples make it, and have a job": [
         "README.md:Lock/Hold", "http.md:/hold", "http.md:/acquire", "languages.md:/hold",
