@@ -91,7 +91,7 @@ clients-ask-too-much() {
     {
         follow clients-ask-too-much 1
     } >busiest
-    grep -A1 ^USER busiest | grep -E '^web +127[.0-9]+ .* http GET .* app/hot/\*$'
+    grep -A1 ^USER busiest | grep -E '^web +127[.0-9]+ .* http GET .* app/hot/\*( (99|100)%)?$'
     {
         quote clients-ask-too-much "sort bytes"
     } | grep ^web
