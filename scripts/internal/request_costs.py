@@ -20,6 +20,8 @@ from testbed.programs import output
 KEYS_EACH_ROUND = 100_000
 # The allocator and the log return their spare memory within this time.
 SETTLE_S = 10
+# The allocator rounds up to 16 bytes, so with one size a further byte costs either 0 or 16.
+VALUE_SIZES = range(16, 32)
 
 
 def bench(members: Members, *words: str) -> int:
@@ -50,7 +52,9 @@ def memory(members: Members) -> int:
 
 def bytes_each(keys: int, members: Members) -> float:
     before = memory(members)
-    bench(members, "get", "--duration=100ms", f"--keys={keys}", "--value-size=16")
+    for size in VALUE_SIZES:
+        share = [f"--keys={keys // len(VALUE_SIZES)}", f"--value-size={size}", f"--prefix={size}/"]
+        bench(members, "get", "--duration=100ms", *share)
     time.sleep(SETTLE_S)
     return (memory(members) - before) / keys
 
