@@ -1,54 +1,28 @@
-//! Decodes text files. Handles byte-order marks and line endings, and detects binary files.
-
-use std::borrow::Cow;
+//! Decodes text files, whichever editor has saved them.
 
 /// The byte-order mark.
 const MARK: char = '\u{feff}';
 
-/// Why bytes can't be read as text. Each message is meant to be printed after the file's name.
+/// Bytes that aren't text. The message is meant to be printed after the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotText {
-    /// Invalid UTF-8, probably text in a legacy code page.
-    #[error(
-        "is not UTF-8: line {line} has the byte 0x{byte:02x}, as files in a code page such as Windows-1252 have; save it as UTF-8"
-    )]
-    CodePage {
-        /// The line number, from 1.
-        line: usize,
-        /// The first invalid byte.
-        byte: u8,
-    },
-    /// UTF-16 without a byte-order mark, so its byte order would be a guess.
-    #[error("is UTF-16 without a byte-order mark; save it as UTF-8")]
-    Unmarked,
-    /// Invalid UTF-16 after a byte-order mark.
-    #[error("begins as UTF-16 but continues in another encoding, or was cut off; save it as UTF-8")]
-    BrokenUtf16,
-    /// UTF-32.
-    #[error("is UTF-32; save it as UTF-8")]
-    Utf32,
-    /// Binary data, such as a program, an archive or a picture.
-    #[error("is not text: it contains NUL bytes")]
-    Binary,
+#[error("is not UTF-8: line {line} has binary data or another encoding; save it as UTF-8")]
+pub struct NotText {
+    line: usize,
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark. Removes byte-order marks, and turns classic Mac
 /// line ends (`\r`) into `\n`.
 ///
 /// # Errors
-/// See [`NotText`]. Empty input is no error here, because only the caller knows what is missing.
+/// Another encoding, or a NUL. Empty input is no error here, because only the caller knows what is
+/// missing.
 pub fn text(bytes: &[u8]) -> Result<String, NotText> {
-    let unmarked = unmarked(bytes)?;
-    let text = match std::str::from_utf8(&unmarked) {
-        Ok(text) if text.contains('\0') => return Err(zeros(&unmarked)),
-        Ok(text) => text,
-        Err(_) if unmarked.contains(&0) => return Err(zeros(&unmarked)),
-        Err(error) => {
-            let (before, rest) = unmarked.split_at(error.valid_up_to());
-            let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-            return Err(NotText::CodePage { line, byte: rest.first().copied().unwrap_or_default() });
-        }
-    };
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if let Some(flaw) = text.find(|letter| letter == '\0' || (is_malformed && letter == char::REPLACEMENT_CHARACTER)) {
+        return Err(NotText { line: text[..flaw].split('\n').count() });
+    }
+    // A file has a second mark if a program added its own in front of the editor's.
+    let text = text.trim_start_matches(MARK);
     Ok(if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") })
 }
 
@@ -56,15 +30,15 @@ pub fn text(bytes: &[u8]) -> Result<String, NotText> {
 /// any code page.
 ///
 /// # Errors
-/// See [`NotText`]. Text in a code page is no error here.
+/// Mostly binary data, or UTF-16 without a byte-order mark. Text in a code page is no error here.
 pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
-    let unmarked = unmarked(bytes)?;
-    if !unmarked.is_empty() && unmarked.iter().filter(|byte| **byte == 0).count() * 3 > unmarked.len() {
-        return Err(zeros(&unmarked));
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+    if text.matches('\0').count() * 3 > text.chars().count() {
+        return Err(NotText { line: 1 });
     }
     // Expand escaped line ends (`\n`), which appear when a file is pasted into an environment
     // variable. This is safe, because valid PEM has no backslashes.
-    let text = String::from_utf8_lossy(&unmarked).replace("\\r", "").replace("\\n", "\n");
+    let text = text.replace("\\r", "").replace("\\n", "\n");
     // `cat` joins two sections if the first file lacks its last line end.
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
     let around = |letter: char| letter.is_whitespace() || letter == MARK || letter == '"' || letter == '\'';
@@ -84,42 +58,6 @@ pub fn pasted(line: &str) -> Option<&'static str> {
     }
     found(&['\u{a0}', '\u{202f}', '\u{2009}', '\u{200b}', MARK])
         .then_some("it has an unusual space character, such as a no-break space: write a plain space instead")
-}
-
-/// Removes byte-order marks, and converts UTF-16 that has such a mark to UTF-8.
-fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
-    let units = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
-        let (pairs, odd) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|pair| of(*pair)).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-        text.map(|text| Cow::Owned(text.into_bytes())).ok_or(NotText::BrokenUtf16)
-    };
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::Utf32),
-        [0xff, 0xfe, rest @ ..] => units(u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
-        _ => {
-            let mut rest = bytes;
-            // Strip repeatedly: a file has two byte-order marks if a program added its own in front
-            // of the editor's.
-            while let Some(after) = rest.strip_prefix("\u{feff}".as_bytes()) {
-                rest = after;
-            }
-            Ok(Cow::Borrowed(rest))
-        }
-    }
-}
-
-/// Classifies input that contains zero bytes.
-fn zeros(bytes: &[u8]) -> NotText {
-    let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd) = (zeros(0), zeros(1));
-    // If Latin text is encoded as UTF-16, every other byte is zero.
-    if even.max(odd) * 4 > bytes.len() && even.min(odd) * 8 < even.max(odd) {
-        NotText::Unmarked
-    } else {
-        NotText::Binary
-    }
 }
 
 #[cfg(test)]
@@ -145,13 +83,20 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_encodings_are_refused_by_name() {
-        assert_eq!(text(b"a = 1\nb = \"Gr\xf6\xdfe\"\n"), Err(NotText::CodePage { line: 2, byte: 0xf6 }));
-        assert_eq!(text(&utf16("cluster = \"a\"", u16::to_le_bytes)), Err(NotText::Unmarked));
-        assert_eq!(text(&utf16("cluster = \"a\"", u16::to_be_bytes)), Err(NotText::Unmarked));
-        assert_eq!(text(b"\xff\xfea"), Err(NotText::BrokenUtf16));
-        assert_eq!(text(b"\xff\xfe\0\0a\0\0\0"), Err(NotText::Utf32));
-        assert_eq!(text(b"\x7fELF\0\0\0\x01\x02\x03 and so on"), Err(NotText::Binary));
+    fn other_encodings_are_refused_with_the_line() {
+        assert_eq!(text(b"a = 1\nb = \"Gr\xf6\xdfe\"\n"), Err(NotText { line: 2 }));
+        for odd in [
+            &utf16("cluster = \"a\"", u16::to_le_bytes)[..],
+            &utf16("cluster = \"a\"", u16::to_be_bytes),
+            b"\xff\xfea",
+            b"\xff\xfe\x00\xd8a\0",
+            b"\xff\xfe\0\0a\0\0\0",
+            b"\0\0\xfe\xff\0\0\0a",
+            b"\x7fELF\0\0\0\x01\x02\x03 and so on",
+        ] {
+            assert_eq!(text(odd), Err(NotText { line: 1 }), "{odd:?}");
+        }
+        assert_eq!(text("a\u{fffd}".as_bytes()).unwrap(), "a\u{fffd}", "a password may have that character");
     }
 
     #[test]

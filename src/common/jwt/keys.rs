@@ -44,7 +44,7 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
         keys: Vec<Value>,
     }
     let text = ringfence_input::text(contents).unwrap_or_else(|_| String::from_utf8_lossy(contents).into_owned());
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = text.trim();
     if text.starts_with('{') {
         let unusable = |error: serde_json::Error| format!("is not a JWKS document, {{\"keys\": […]}}: {error}");
         let Document { keys } = serde_json::from_str(text).map_err(unusable)?;

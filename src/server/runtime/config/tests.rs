@@ -308,8 +308,8 @@ fn files_are_read_as_editors_save_them() {
         assert_eq!(load(&odd).unwrap(), clean);
     }
     let wrong = |bytes: &[u8]| load(bytes).unwrap_err().to_string();
-    assert!(wrong(b"# Gr\xfc\xdfe\n").contains("node.toml is not UTF-8: line 1 has the byte 0xfc"));
-    assert!(wrong(&utf16(GOOD)).contains("is UTF-16 without a byte-order mark"));
+    assert!(wrong(b"# Gr\xfc\xdfe\n").contains("node.toml is not UTF-8: line 1 has binary data or another encoding"));
+    assert!(wrong(&utf16(GOOD)).contains("save it as UTF-8"));
     for empty in ["", "\r\n", "# cluster = \"a\"\n"] {
         assert!(wrong(empty.as_bytes()).contains("node.toml has no settings: it is empty"), "{empty:?}");
     }
