@@ -184,27 +184,8 @@ pub fn misspelt_variable(name: &str) -> Option<String> {
 pub fn nearest(name: &str) -> Option<&'static str> {
     let like = name.to_ascii_lowercase().replace('-', "_");
     KEYS.iter()
-        .map(|key| (distance(&like, key.name), key.name))
+        .map(|key| (strsim::levenshtein(&like, key.name), key.name))
         .filter(|(distance, known)| *distance <= known.len() / 3)
         .min()
         .map(|(_, known)| known)
-}
-
-/// Computes the Levenshtein distance, in bytes, since key names are ASCII.
-fn distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut diagonal = i;
-        let mut before = i + 1;
-        for (cell, b) in row.iter_mut().skip(1).zip(right.bytes()) {
-            let changed = diagonal + usize::from(a != b);
-            diagonal = *cell;
-            before = changed.min(*cell + 1).min(before + 1);
-            *cell = before;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
 }
