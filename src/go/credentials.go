@@ -12,19 +12,20 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 )
 
-// readASCII reads a PEM or token file, which an editor may have saved with a BOM or as UTF-16.
-func readASCII(file string) ([]byte, error) {
-	text, err := os.ReadFile(file)
-	for _, mark := range []string{"\xff\xfe", "\xfe\xff", "\ufeff"} {
-		if rest, found := bytes.CutPrefix(text, []byte(mark)); found {
-			return bytes.ReplaceAll(rest, []byte{0}, nil), nil
-		}
+// readText reads a file that an editor may have saved with a byte-order mark, or as UTF-16.
+func readText(file string) ([]byte, error) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
 	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 	return text, err
 }
 
@@ -45,7 +46,7 @@ func (f *tokenFile) read(maxAge time.Duration) (string, error) {
 		return f.token, nil
 	}
 	f.readAt = time.Now()
-	text, err := readASCII(f.path)
+	text, err := readText(f.path)
 	if err != nil {
 		return f.token, invalid("can't read the token: %w", err)
 	}
@@ -100,14 +101,14 @@ func (t renewedTLS) ClientHandshake(ctx context.Context, name string, conn net.C
 
 func loadTLS(s *settings) (credentials.TransportCredentials, error) {
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	if authorities, err := readASCII(s.caCert); err != nil {
+	if authorities, err := readText(s.caCert); err != nil {
 		return nil, invalid("can't read the CAs: %w", err)
 	} else if !config.RootCAs.AppendCertsFromPEM(authorities) {
 		return nil, invalid("%s holds no PEM certificate", s.caCert)
 	}
 	if s.cert != "" {
-		cert, certErr := readASCII(s.cert)
-		key, keyErr := readASCII(s.key)
+		cert, certErr := readText(s.cert)
+		key, keyErr := readText(s.key)
 		if err := errors.Join(certErr, keyErr); err != nil {
 			return nil, invalid("can't read the client's certificate: %w", err)
 		}
