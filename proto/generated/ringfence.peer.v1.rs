@@ -1642,12 +1642,12 @@ pub mod peer_server {
         async fn find_holds(
             &self,
             request: tonic::Request<super::FindHoldsRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockRecords>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("find_holds")) }
+        ) -> std::result::Result<tonic::Response<super::LockRecords>, tonic::Status>;
         /// Lists this member's busiest callers. Members before version 0.9.0 don't have this call.
         async fn list_callers(
             &self,
             request: tonic::Request<super::ListCallersRequest>,
-        ) -> std::result::Result<tonic::Response<super::CallerRecords>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("list_callers")) }
+        ) -> std::result::Result<tonic::Response<super::CallerRecords>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServer<T> {

@@ -1190,7 +1190,7 @@ pub mod cluster_server {
         ) -> std::result::Result<
             tonic::Response<super::ClusterFileChecksResponse>,
             tonic::Status,
-        > { drop(request); Err(tonic::Status::unimplemented("file_checks")) }
+        >;
         /// Lists the busiest callers of the last minute, on all members that answer within a second. It
         /// needs no leader. With roles on, the caller must be an admin. Members before version 0.9.0
         /// answer UNIMPLEMENTED. Errors: LIMIT_EXCEEDED.
@@ -1200,7 +1200,16 @@ pub mod cluster_server {
         ) -> std::result::Result<
             tonic::Response<super::ClusterTopResponse>,
             tonic::Status,
-        > { drop(request); Err(tonic::Status::unimplemented("top")) }
+        >;
+        /// Server streaming response type for the Heartbeats method.
+        type HeartbeatsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<
+                    super::ClusterHeartbeatsResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
+            + 'static;
         /// Sends a heartbeat at once, and then several each second, but only while this member reaches a
         /// majority and has applied what is committed. A client that waits or watches here opens one such
         /// stream, and asks another member when a heartbeat is late. The pace falls as more clients
@@ -1208,7 +1217,7 @@ pub mod cluster_server {
         async fn heartbeats(
             &self,
             request: tonic::Request<super::ClusterHeartbeatsRequest>,
-        ) -> std::result::Result<tonic::Response<BoxStream<super::ClusterHeartbeatsResponse>>, tonic::Status> { drop(request); Err(tonic::Status::unimplemented("heartbeats")) }
+        ) -> std::result::Result<tonic::Response<Self::HeartbeatsStream>, tonic::Status>;
     }
     /// The cluster's members and their health, for operators and for clients that look for the leader.
     #[derive(Debug)]
@@ -1748,7 +1757,7 @@ pub mod cluster_server {
                         super::ClusterHeartbeatsRequest,
                     > for HeartbeatsSvc<T> {
                         type Response = super::ClusterHeartbeatsResponse;
-                        type ResponseStream = BoxStream<super::ClusterHeartbeatsResponse>;
+                        type ResponseStream = T::HeartbeatsStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -2183,7 +2192,7 @@ pub mod lock_history_server {
         ) -> std::result::Result<
             tonic::Response<super::LockKeysResponse>,
             tonic::Status,
-        > { drop(request); Err(tonic::Status::unimplemented("list_keys")) }
+        >;
     }
     /// The past holds of locks and elections, for operators. Times are milliseconds since 1970, by the
     /// leader's clock.
@@ -6710,7 +6719,7 @@ pub mod lock_server {
         ) -> std::result::Result<
             tonic::Response<super::LockHoldResponse>,
             tonic::Status,
-        > { drop(request); Err(tonic::Status::unimplemented("hold")) }
+        >;
         /// Claims the lock and waits until it is granted. A second call with the same session and suffix
         /// finds the first claim and keeps its place, so it is safe to resend the request to any member.
         ///

@@ -108,7 +108,6 @@ impl cluster_server::Cluster for Cluster {
         Ok(Response::new(v1::ClusterTopResponse { header: header(&self.service, 0), ..answer }))
     }
 
-    #[cfg(madsim)]
     type HeartbeatsStream = Heartbeats;
 
     async fn heartbeats(&self, _: Request<v1::ClusterHeartbeatsRequest>) -> Reply<Heartbeats> {

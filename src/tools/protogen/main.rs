@@ -1,6 +1,6 @@
-//! `protogen SOURCES OUT [PACKAGE:METHOD…]` compiles the .proto files below the directory
-//! `SOURCES`, without a protoc binary. `OUT` gets one file for each package, the same for the
-//! simulated network in `sim`, and the descriptors. A server needn't implement the named methods.
+//! `protogen SOURCES OUT` compiles the .proto files below the directory `SOURCES`, without a protoc
+//! binary. `OUT` gets one file for each package, the same for the simulated network in `sim`, and
+//! the descriptors.
 
 use std::{
     env,
@@ -11,12 +11,10 @@ use std::{
 
 use prost::Message;
 
-const USAGE: &str = "usage: protogen SOURCES OUT [PACKAGE:METHOD…]";
-
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [sources, out, optional_methods @ ..] = arguments.as_slice() else {
-        return Err(USAGE.into());
+    let [sources, out] = arguments.as_slice() else {
+        return Err("usage: protogen SOURCES OUT".into());
     };
     let (sources, out) = (Path::new(sources), Path::new(out));
     let descriptors = out.join("descriptors.bin");
@@ -30,13 +28,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;
-    for name in optional_methods {
-        let (package, method) = name.split_once(':').ok_or(USAGE)?;
-        let path = out.join(format!("{package}.rs"));
-        let code = fs::read_to_string(&path).map_err(|error| format!("can't read the package {package}: {error}"))?;
-        let code = with_default_body(&code, method).ok_or(format!("no server trait has `{method}`"))?;
-        fs::write(path, with_boxed_stream(&code, method).unwrap_or(code))?;
-    }
     Ok(())
 }
 
@@ -53,25 +44,4 @@ fn proto_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     }
     files.sort();
     Ok(files)
-}
-
-/// Makes a method of a server trait optional, so that earlier implementations still compile.
-/// tonic's own option for that would change the streaming methods' types.
-fn with_default_body(code: &str, method: &str) -> Option<String> {
-    let declaration = code.find(&format!("  async fn {method}("))?;
-    let (before, after) = code.split_at(declaration + code[declaration..].find(';')?);
-    Some(format!("{before} {{ drop(request); Err(tonic::Status::unimplemented({method:?})) }}{}", &after[1..]))
-}
-
-/// Replaces a streaming method's associated type, which can have no default, by a boxed stream.
-/// Returns `None` for a unary method.
-fn with_boxed_stream(code: &str, method: &str) -> Option<String> {
-    let capitalize = |word: &str| word[..1].to_uppercase() + &word[1..];
-    let name = method.split('_').map(capitalize).collect::<String>() + "Stream";
-    let declared = code.find(&format!("type {name}:"))?;
-    let (start, end) = (code[..declared].rfind("///")?, declared + code[declared..].find(';')? + 1);
-    let item = code[declared..end].split_once("Result<")?.1.split_once(',')?.0.trim();
-    let boxed = format!("BoxStream<{item}>");
-    let code = format!("{}{}", &code[..start], code[end..].trim_start());
-    Some(code.replace(&format!("Self::{name}"), &boxed).replace(&format!("T::{name}"), &boxed))
 }

@@ -20,6 +20,20 @@ impl Cluster for Member {
         not_implemented()
     }
 
+    async fn file_checks(&self, _: Request<v1::ClusterFileChecksRequest>) -> Reply<v1::ClusterFileChecksResponse> {
+        not_implemented()
+    }
+
+    async fn top(&self, _: Request<v1::ClusterTopRequest>) -> Reply<v1::ClusterTopResponse> {
+        not_implemented()
+    }
+
+    type HeartbeatsStream = futures::stream::Empty<Result<v1::ClusterHeartbeatsResponse, Status>>;
+
+    async fn heartbeats(&self, _: Request<v1::ClusterHeartbeatsRequest>) -> Reply<Self::HeartbeatsStream> {
+        not_implemented()
+    }
+
     async fn members(&self, _: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {
         self.serve("members", async || {
             Ok(v1::ClusterMembersResponse {
