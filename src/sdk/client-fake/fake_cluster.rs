@@ -15,11 +15,6 @@ use super::status;
 pub struct FakeCluster {
     inner: Mutex<Inner>,
     pub changed: Notify,
-    /// If true, members accept a claim that comes with the request to open a session. If false,
-    /// they ignore the claim, as members before version 0.2.0 do.
-    pub takes_first_claims: std::sync::atomic::AtomicBool,
-    /// If true, renewals list their session's claims, as they do from version 0.4.0 on.
-    pub lists_claims: std::sync::atomic::AtomicBool,
 }
 
 #[derive(Default)]
@@ -168,12 +163,10 @@ impl FakeCluster {
         let ttl = inner.sessions.get(&session_id);
         let ttl_ms = ttl.copied().unwrap_or_default();
         let mut renewal = v1::SessionRenewal { session_id, alive: ttl.is_some(), ttl_ms, ..Default::default() };
-        if self.lists_claims.load(std::sync::atomic::Ordering::Relaxed) {
-            renewal.set_claims(v1::ClaimsReport::Complete);
-            for claim in inner.queues.values().flatten().filter(|claim| claim.session_id == session_id) {
-                let tokens = if claim.owner { &mut renewal.held_tokens } else { &mut renewal.waiting_tokens };
-                tokens.push(claim.token);
-            }
+        renewal.set_claims(v1::ClaimsReport::Complete);
+        for claim in inner.queues.values().flatten().filter(|claim| claim.session_id == session_id) {
+            let tokens = if claim.owner { &mut renewal.held_tokens } else { &mut renewal.waiting_tokens };
+            tokens.push(claim.token);
         }
         renewal
     }

@@ -12,8 +12,7 @@ impl Session for Member {
     async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         self.serve("open", async || {
             let v1::SessionOpenRequest { ttl_ms, claim, .. } = request.into_inner();
-            let is_taken = self.cluster.takes_first_claims.load(std::sync::atomic::Ordering::Relaxed);
-            if let Some(v1::SessionClaim { session_id, name, value, only_if_free, .. }) = claim.filter(|_| is_taken) {
+            if let Some(v1::SessionClaim { session_id, name, value, only_if_free, .. }) = claim {
                 self.cluster.open_as(session_id, ttl_ms);
                 if only_if_free && !self.cluster.queue(&name).is_empty() {
                     return Err(crate::status(tonic::Code::FailedPrecondition, "LOCK_HELD"));

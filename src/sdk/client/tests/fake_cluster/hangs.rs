@@ -1,7 +1,7 @@
 //! A lease is renewed only for a task that could use it. Each test hangs a task by no longer
 //! polling it, while its runtime goes on.
 
-use std::{future::pending, sync::atomic::Ordering, time::Duration};
+use std::{future::pending, time::Duration};
 
 use ringfence_client::{Error, Loss};
 use ringfence_client_fake::{FakeCluster, Fault, Node, builder, cluster, connected, faults};
@@ -66,7 +66,6 @@ async fn a_job_that_hangs_between_its_grant_and_its_start_is_not_renewed() {
 #[tokio::test]
 async fn max_hold_counts_from_a_grant_that_the_waiter_has_not_seen() {
     let (fake, nodes) = cluster();
-    fake.lists_claims.store(true, Ordering::Relaxed);
     let client = builder(&nodes).max_blocking(Duration::MAX).build().unwrap();
     let holder = fake.open(0);
     fake.claim(&"l".into(), holder, &"".into(), &"".into()).unwrap();
@@ -83,8 +82,7 @@ async fn max_hold_counts_from_a_grant_that_the_waiter_has_not_seen() {
 
 #[tokio::test]
 async fn the_max_hold_of_a_failed_wait_does_not_limit_the_sessions_next_lock() {
-    let (fake, _nodes, client) = connected().await;
-    fake.lists_claims.store(true, Ordering::Relaxed);
+    let (_fake, _nodes, client) = connected().await;
     let pending = client.lock("l").max_hold(Duration::from_nanos(1)).begin(false).await.unwrap();
     let session = pending.session().clone();
     drop(pending);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_client::{Error, LatchState, Loss, SessionOptions};
-use ringfence_client_fake::{Fault, Node, client, cluster, connected, faults, status};
+use ringfence_client_fake::{Fault, Node, client, cluster, connected, faults, no_leader, status};
 use tonic::{Code, Status};
 
 use crate::patience::{until, within};
@@ -250,8 +250,9 @@ async fn an_observer_survives_members_that_die() {
 }
 
 #[tokio::test]
-async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
-    let (fake, _nodes, client) = connected().await;
+async fn a_session_that_opens_at_the_second_attempt_asks_for_the_lock() {
+    let (fake, nodes, client) = connected().await;
+    faults(&nodes, "open", [no_leader()]);
     let guard = client.lock("l").wait(Duration::from_secs(20)).acquire().await.unwrap();
     assert_eq!(fake.queue(b"l")[0].session_id, guard.session().id());
     let kept = format!("{:?}", guard.session().client());
@@ -262,7 +263,6 @@ async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
 async fn a_first_claim_whose_answer_is_lost_does_not_block_the_lock() {
     for waits in [false, true] {
         let (fake, nodes) = cluster();
-        fake.takes_first_claims.store(true, std::sync::atomic::Ordering::Relaxed);
         let lock = client(&nodes).await.lock("l").wait(Duration::from_secs(60));
         nodes[0].faults("open", [Fault::DoneBut(Status::unknown("broken"))]);
         let guard = if waits { lock.clone().acquire().await } else { lock.clone().try_acquire().await }.unwrap();
