@@ -77,11 +77,11 @@ pub use ringfence_metrics as metrics;
 pub use telemetry::callers::{Meter, OpenWatch};
 pub use telemetry::jobs::{LastSuccesses, MonitoredJob};
 
-// The rooms' modules that the protocols and the server import.
+// The modules that the protocols and the server import.
 pub use access::{audit, authorization, identity, issuer, quotas};
-pub use calls::{large, service, write_effect as underway, writes};
-pub use cluster::{alarms, levels, members, readiness, status as account};
-pub use limits::{history_files as spilling, state_bound};
-pub use observe::{caller_view as visible, hold_times as holding, longest_waits, timeline as history};
-pub use proposer::queueing::lock_writes as upkeep;
+pub use calls::{large, service, writes};
+pub use cluster::{alarms, levels, members, readiness, status};
+pub use limits::{history_files, state_bound};
+pub use observe::{caller_view, hold_times, longest_waits, timeline};
+pub use proposer::queueing::lock_writes;
 pub use telemetry::trace;

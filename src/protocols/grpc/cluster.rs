@@ -7,8 +7,8 @@ use ringfence_input::address;
 use ringfence_proto::v1::{self, cluster_server};
 use ringfence_service::{
     Freshness, Service,
-    account::{id_of, member},
     members::Members,
+    status::{id_of, member},
     streams::HeartbeatStream,
     top,
 };

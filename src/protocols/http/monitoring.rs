@@ -12,9 +12,9 @@ use ringfence_proto::{
     v1::{FileChecks, MemberStatus},
 };
 use ringfence_service::{
-    account::{AccountSlot, id_of},
     alarms,
     members::Members,
+    status::{AccountSlot, id_of},
 };
 use tokio::task::JoinHandle;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ringfence_service::visible::Permissions;
+use ringfence_service::caller_view::Permissions;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::{BoxFuture, join_all};
 use ringfence_listen::Incoming;
 use ringfence_replica::Stopping;
-use ringfence_service::{Callers, account::AccountSlot, members::Members, readiness::Readiness};
+use ringfence_service::{Callers, members::Members, readiness::Readiness, status::AccountSlot};
 use tokio::{task::JoinHandle, time::timeout};
 
 use crate::config::Settings;

@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use ringfence_consensus::{Admin, AlarmKind};
 use ringfence_replica::blocking;
-use ringfence_service::{account::id_of, alarms::differs};
+use ringfence_service::{alarms::differs, status::id_of};
 use tonic::{Code, Request, Response, Status};
 
 use self::snapshot::Snapshots;

@@ -6,7 +6,7 @@ use std::{future::poll_fn, task::Poll};
 
 use futures::future::BoxFuture;
 use ringfence_listen::http::{Answer, unary::Outcome};
-use ringfence_service::underway::Underway;
+use ringfence_service::Underway;
 
 /// Returns the answer, or starts the response early once the write is under way.
 pub async fn begin(underway: Underway, mut outcome: BoxFuture<'static, Outcome>) -> Answer {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, Method, header::CACHE_CONTROL};
 use ringfence_core::Span;
-use ringfence_service::{Standing, proposer::wall_ms, visible::KeySet};
+use ringfence_service::{Standing, caller_view::KeySet, proposer::wall_ms};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -7,8 +7,8 @@ use ringfence_proto::{
     v1::{LockHistoryResponse, Period, RecordedHold},
 };
 use ringfence_service::{
-    history::{MemberChange, MemberEvent, Roster},
     lock_history::{cause, length_s},
+    timeline::{MemberChange, MemberEvent, Roster},
 };
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringfence_core::{KeyVersion, Span};
-use ringfence_service::visible::Visible;
+use ringfence_service::caller_view::Visible;
 use schemars::JsonSchema;
 use serde::Serialize;
 

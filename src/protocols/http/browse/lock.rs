@@ -7,9 +7,9 @@ use ringfence_core::{ClaimView, Mode, SessionId, query::QueueAnswer};
 use ringfence_proto::v1::{LockHistoryResponse, LockKey, RecordedHold};
 use ringfence_service::{
     ServiceError,
-    history::Hold,
+    caller_view::{Bond, Visible},
     lock_keys,
-    visible::{Bond, Visible},
+    timeline::Hold,
 };
 use schemars::JsonSchema;
 use serde::Serialize;

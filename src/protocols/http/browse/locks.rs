@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
 use ringfence_core::inspect::{ClaimRef, QueueRef};
-use ringfence_service::visible::Visible;
+use ringfence_service::caller_view::Visible;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -1,5 +1,5 @@
 //! The operators' searches and their JSON. Each search reads a
-//! [`Visible`](ringfence_service::visible::Visible), so it finds only what the caller may see.
+//! [`Visible`](ringfence_service::caller_view::Visible), so it finds only what the caller may see.
 //!
 //! A search visits all candidates without copying them, and builds rows for one page only.
 

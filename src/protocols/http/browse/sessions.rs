@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringfence_core::{SessionId, inspect::SessionRef};
-use ringfence_service::visible::{Bond, Visible};
+use ringfence_service::caller_view::{Bond, Visible};
 use schemars::JsonSchema;
 use serde::Serialize;
 

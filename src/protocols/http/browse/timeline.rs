@@ -9,9 +9,9 @@ use ringfence_proto::{
 };
 use ringfence_service::{
     Service,
-    history::{Load, MemberRecord, MemberState, Roster},
+    caller_view::Visible,
     proposer::wall_ms,
-    visible::Visible,
+    timeline::{Load, MemberRecord, MemberState, Roster},
 };
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use ringfence_proto::{problems, v1::MemberStatus};
 use ringfence_service::{
-    account::id_of,
-    history::{MemberState, Roster},
     proposer::wall_ms,
+    status::id_of,
+    timeline::{MemberState, Roster},
 };
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -23,7 +23,7 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_core::{ClaimView, query::QueueSummary};
 use ringfence_proto::v1::MemberStatus;
-use ringfence_service::{Service, account::id_of, longest_waits::LongestWaits, members::Members, proposer::wall_ms};
+use ringfence_service::{Service, longest_waits::LongestWaits, members::Members, proposer::wall_ms, status::id_of};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};

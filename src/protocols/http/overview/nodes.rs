@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ringfence_proto::v1::{FileChecks, MemberStatus};
 use ringfence_service::{
-    account::id_of,
-    history::{MemberState, Roster},
+    status::id_of,
+    timeline::{MemberState, Roster},
 };
 use schemars::JsonSchema;
 use serde::Serialize;

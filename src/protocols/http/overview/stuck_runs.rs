@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ringfence_core::{KeyVersion, Span};
-use ringfence_service::{proposer::wall_ms, visible::Visible};
+use ringfence_service::{caller_view::Visible, proposer::wall_ms};
 
 use super::{
     findings::Finding,

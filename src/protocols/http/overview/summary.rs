@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ringfence_core::inspect::QueueRef;
-use ringfence_service::{Service, proposer::wall_ms, visible::Visible};
+use ringfence_service::{Service, caller_view::Visible, proposer::wall_ms};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::Mutex;

@@ -13,10 +13,9 @@ use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
 use ringfence_service::{
     Callers, Member, Service,
-    account::{Account, AccountSlot},
     forwarded::Forwarded,
-    history::{self, History},
-    holding::Holding,
+    history_files,
+    hold_times::Holding,
     identity::Identities,
     levels::{self, Beginning},
     members::Members,
@@ -24,8 +23,9 @@ use ringfence_service::{
     quotas::Bounds,
     reader::Reader,
     readiness::Readiness,
-    spilling,
     state_bound::StateBound,
+    status::{Account, AccountSlot},
+    timeline::{self, History},
     watch::Hub,
 };
 #[cfg(not(madsim))]
@@ -106,7 +106,7 @@ pub struct Server {
     /// The ports that are being served. The first call to `stop` takes them, and leaves `None`.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
-    keeper: Arc<history::Keeper>,
+    keeper: Arc<timeline::Keeper>,
 }
 
 /// The server's ports, the client port first. If a new protocol needs its own port, add the port
@@ -280,7 +280,7 @@ impl Server {
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
         let jobs = ringfence_service::LastSuccesses::of(&settings.monitored_jobs);
-        let keeper = history::Keeper::open(&history, settings.node.id, settings.data_dir().cloned(), &jobs);
+        let keeper = timeline::Keeper::open(&history, settings.node.id, settings.data_dir().cloned(), &jobs);
         let forwarded = Forwarded {
             proposer: proposer.clone(),
             reader: reader.clone(),
@@ -290,7 +290,7 @@ impl Server {
         let node = start_node(&settings, &replica, forwarded).await?;
         let shared = Arc::new(node.clone());
         let (directory, history_bytes) = (settings.data_dir().cloned(), settings.history_bytes);
-        spawn(spilling::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
+        spawn(history_files::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
         proposer.start(shared.clone());
         let readiness = Readiness::begin(shared.clone(), replica.clone(), reader.clone(), stopping.clone());
         spawn(bound.clone().follow(shared.clone(), stopping.clone()));
@@ -320,7 +320,7 @@ impl Server {
 
         let ids = (settings.node.cluster, settings.node.id);
         let member = Member::new(ids, shared, proposer.clone(), reader, hub, history.clone());
-        spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
+        spawn(timeline::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
         spawn(keeper.clone().run(account.node.clone(), stopping.clone()));
         #[cfg(not(madsim))]
         let identities = identities(jwt, &settings, &node, &stopping);
@@ -388,7 +388,7 @@ impl Server {
     async fn end(&self) {
         let Some(serving) = self.serving.lock().take() else { return };
         if futures::FutureExt::now_or_never(self.node.failed()).is_none() {
-            history::announce_stop(&self.callers, &self.node).await;
+            timeline::announce_stop(&self.callers, &self.node).await;
         }
         self.stopping.stop();
         if !serving.stop(DRAIN_TIMEOUT).await {
