@@ -2,7 +2,7 @@
 
 use ringfence_core::{Command, Request, Span};
 
-use super::service::{Callers, Service};
+use super::{callers::Callers, service::Service};
 use crate::{
     access::authorization::{Guarded, Need},
     errors::Result,

@@ -2,6 +2,7 @@
 
 pub(crate) mod attached;
 pub(crate) mod backups;
+pub(crate) mod callers;
 pub(crate) mod closing;
 pub(crate) mod fresh_clock;
 pub mod large;

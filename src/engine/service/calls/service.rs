@@ -4,7 +4,6 @@
 //! again in each protocol's crate.
 
 use std::{
-    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -21,7 +20,7 @@ use super::{
 };
 use crate::{
     access::{
-        audit::{Audit, Trail},
+        audit::Audit,
         authorization::{self, Guarded, Lasting, Need, Principal},
         identity::Identities,
         quotas::Bounds,
@@ -31,7 +30,7 @@ use crate::{
     proposer::{Patience, Renewed, Urgency},
     telemetry::{
         callers::Meter,
-        trace::{self, Trace, TraceSpan},
+        trace::{self, TraceSpan},
     },
     watch::{Begin, Filter, Mailbox, Outbox, Watching},
 };
@@ -48,28 +47,28 @@ pub enum Freshness {
     Applied,
 }
 
-/// This member's service for one caller. [`Callers`] creates it. Cheap to clone.
+/// This member's service for one caller. [`Callers`](crate::Callers) creates it. Cheap to clone.
 ///
 /// Unless a call says otherwise, it fails like [`Service::write`] if it writes, and like
 /// [`Service::fresh`] and [`Service::look`] if it reads.
 #[derive(Clone)]
 pub struct Service {
-    shared: Arc<Shared>,
-    principal: Principal,
-    meter: Meter,
+    pub(super) shared: Arc<Shared>,
+    pub(super) principal: Principal,
+    pub(super) meter: Meter,
     /// Requests count against the caller's rate.
-    counts: bool,
+    pub(super) counts: bool,
     /// How long the caller's renewals may wait for others.
-    urgency: Urgency,
+    pub(super) urgency: Urgency,
     /// The caller's program and address, if the request may need them.
-    client: Option<Arc<str>>,
+    pub(super) client: Option<Arc<str>>,
 }
 
-struct Shared {
-    member: Member,
-    quotas: Bounds,
-    audit: Audit,
-    identities: Identities,
+pub(super) struct Shared {
+    pub(super) member: Member,
+    pub(super) quotas: Bounds,
+    pub(super) audit: Audit,
+    pub(super) identities: Identities,
 }
 
 impl Service {
@@ -324,68 +323,6 @@ impl Service {
 
     // Accessors for the caller and the member.
 
-    /// Returns the service that is attached to a request, or else `self`. A real port attaches one
-    /// to each request.
-    #[must_use]
-    pub fn for_request(&self, attached: Option<&Self>) -> Self {
-        attached.unwrap_or(self).clone()
-    }
-
-    /// Returns a service for the same caller, with this trace attached.
-    #[must_use]
-    pub fn in_trace(&self, trace: Trace) -> Self {
-        self.for_principal(self.principal.clone().in_trace(Some(trace)))
-    }
-
-    /// Returns a service that describes new sessions by this program and address, unless they have
-    /// a description.
-    #[must_use]
-    pub fn for_client(&self, client: Option<String>) -> Self {
-        Self { client: client.map(Arc::from), ..self.clone() }
-    }
-
-    /// Returns a service whose writes have this author, unless its caller has a user's name.
-    #[must_use]
-    pub fn with_alias(&self, alias: Arc<String>) -> Self {
-        Self { principal: self.principal.clone().alias(alias), ..self.clone() }
-    }
-
-    pub(super) fn client(&self) -> Option<&str> {
-        self.client.as_deref()
-    }
-
-    /// The service for a simulated user, who has no credentials.
-    #[cfg(madsim)]
-    pub fn as_user(&self, name: &str) -> Self {
-        self.for_principal(Principal::named(name))
-    }
-
-    /// The service for a simulated login, which lasts this long if the user keeps this record.
-    #[cfg(madsim)]
-    pub fn as_login(&self, name: &str, record: &'static [u8], life_s: i64) -> Self {
-        let until = (crate::proposer::wall_ms() / 1000).saturating_add_signed(life_s);
-        self.for_principal(Principal::proven(name, until, Box::new(move |stored| stored == record)))
-    }
-
-    /// The simulation has no passwords, so it accepts each one.
-    #[cfg(madsim)]
-    pub async fn log_in(&self, user: String, _password: String) -> Result<Self> {
-        self.member().catch_up().await.map(|()| self.as_user(&user))
-    }
-
-    /// Returns a service for another identity at the same address, as after a login.
-    pub(crate) fn for_principal(&self, principal: Principal) -> Self {
-        let principal = principal.at(self.principal.address());
-        let meter = self.meter.clone();
-        Self { shared: self.shared.clone(), principal, meter, counts: true, urgency: Urgency::Window, client: None }
-    }
-
-    /// Makes this service's requests count for its own principal, and not for the one that it was
-    /// derived from.
-    pub(super) fn with_own_meter(self) -> Self {
-        Self { meter: self.find_meter(), ..self }
-    }
-
     /// The counters of the caller's load. A protocol adds its requests and their bytes.
     pub fn meter(&self) -> &Meter {
         &self.meter
@@ -480,53 +417,5 @@ impl Service {
 
     pub(crate) fn identities(&self) -> &Identities {
         &self.shared.identities
-    }
-}
-
-/// Creates the [`Service`] for each caller. The server keeps this factory and gives protocols only
-/// the resulting services, so a protocol can't act as another user.
-#[derive(Clone)]
-pub struct Callers(Service);
-
-impl Callers {
-    /// Builds the service from all its parts. Must be called inside a tokio runtime.
-    pub fn new(member: Member, quotas: Bounds, trail: Option<Trail>, identities: Identities) -> Self {
-        quotas.follow(&member);
-        let shared = Shared { member, quotas, audit: Audit(trail), identities };
-        Self(Service {
-            shared: Arc::new(shared),
-            principal: Principal::default(),
-            meter: Meter::default(),
-            counts: true,
-            urgency: Urgency::Window,
-            client: None,
-        })
-    }
-
-    /// The service for this member's own requests. It has neither credentials nor an address.
-    pub fn anonymous(&self) -> &Service {
-        &self.0
-    }
-
-    /// Returns the service for a new connection's requests that have no token. `certificate` is the
-    /// name in the client's verified certificate.
-    pub fn connected(&self, address: Option<IpAddr>, certificate: Option<&str>) -> Service {
-        let principal = self.0.identities().identify(None, certificate).at(address);
-        Service { principal, ..self.0.clone() }.with_own_meter()
-    }
-
-    /// Returns the service for a request on the connection that got `connected`. A token takes
-    /// precedence over the connection's certificate.
-    pub fn identify(&self, connected: &Service, token: Option<&str>) -> Service {
-        match token {
-            Some(_) => connected.for_principal(self.0.identities().identify(token, None)).with_own_meter(),
-            None => connected.clone(),
-        }
-    }
-
-    /// Closes the audit trail, and waits briefly until its queued events are written. Events that
-    /// are recorded afterwards are lost.
-    pub async fn close(&self) {
-        self.0.audit().close().await;
     }
 }

@@ -21,7 +21,7 @@ use super::{
     waiters::Waiters,
 };
 use crate::{
-    calls::service::Callers,
+    calls::callers::Callers,
     cluster::{
         members::Members,
         status::{Account, id_of},
