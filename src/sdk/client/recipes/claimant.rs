@@ -1,9 +1,6 @@
 //! Turns a lock request into a guard: gets a session, makes the claims, and waits for the grant.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ringfence_proto::{claims::priority_suffix, v1};
@@ -19,11 +16,6 @@ use crate::{
     call::{Error, Failure, Result, Safety, random_number},
     session::{CleanupGuard, FirstClaims, Session},
 };
-
-/// If less than this time is left of a wait, the client only takes the lock if it is free, and
-/// doesn't queue. A member needs about this long to make a claim, so a shorter wait would report a
-/// free lock as contended.
-const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 
 /// A lock request, together with the session that makes the request's claims.
 #[derive(Debug)]
@@ -107,7 +99,7 @@ impl Claimant {
 
     /// Makes the claims, and waits until they are granted.
     pub(super) async fn granted(self) -> Result<LockGuard> {
-        if self.is_out_of_time() && self.session.is_valid() {
+        if self.request.is_out_of_time(self.began) && self.session.is_valid() {
             let label = self.request.label();
             return match Box::pin(self.try_once()).await {
                 Err(Error::LockHeld { .. }) => Err(contended(&label)),
@@ -132,7 +124,7 @@ impl Claimant {
     /// Like [`Claimant::granted`], but waits as a candidate in an election. Falls back to `granted`
     /// if the request is for a set, or if its wait has no time left.
     pub(super) async fn elected(self) -> Result<LockGuard> {
-        if self.is_out_of_time() || self.request.is_set() {
+        if self.request.is_out_of_time(self.began) || self.request.is_set() {
             return self.granted().await;
         }
         let claims = self.unless_hung(Box::pin(self.wait_as_candidate())).await?;
@@ -215,10 +207,6 @@ impl Claimant {
 
     fn is_granted(&self) -> bool {
         !self.claims.is_empty() && self.claims.iter().all(|claim| claim.owner)
-    }
-
-    fn is_out_of_time(&self) -> bool {
-        self.request.left(self.began).is_some_and(|left| left < QUEUE_TIME_MIN)
     }
 
     /// Returns guards that withdraw the claims when dropped. The list is empty if the lock has its

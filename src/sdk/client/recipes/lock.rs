@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     claimant::Claimant,
     held::{HeldLock, LockGuard},
+    queue::contended,
     request::LockRequest,
 };
 use crate::{
@@ -227,7 +228,8 @@ impl Lock {
         let mut backoff = Backoff::new(&request.client.dispatcher().retry);
         let mut has_warned = false;
         loop {
-            let claimant = match Claimant::new(request.clone(), false, began).await {
+            let claimant = match Claimant::new(request.clone(), request.is_out_of_time(began), began).await {
+                Err(Error::LockHeld { .. }) => return Err(contended(&request.label())),
                 Err(error @ Error::Unavailable { .. }) if request.left(began) != Some(Duration::ZERO) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!(%error, "the wait goes on");

@@ -13,6 +13,11 @@ use crate::{
     session::{Client, HoldLimits, Session, SessionOptions},
 };
 
+/// If less than this time is left of a wait, the client only takes the lock if it is free, and
+/// doesn't queue. A member needs about this long to make a claim, so a shorter wait would report a
+/// free lock as contended.
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
+
 /// The settings of a [`Lock`](crate::Lock).
 #[derive(Clone, Debug)]
 pub(super) struct LockRequest {
@@ -62,6 +67,10 @@ impl LockRequest {
     /// The time that remains until the wait's limit, or `None` if the wait has no limit.
     pub(super) fn left(&self, began: Instant) -> Option<Duration> {
         self.wait.map(|wait| wait.saturating_sub(began.elapsed()))
+    }
+
+    pub(super) fn is_out_of_time(&self, began: Instant) -> bool {
+        self.left(began).is_some_and(|left| left < QUEUE_TIME_MIN)
     }
 
     /// The locks' names for error messages, such as `a + b`.

@@ -19,13 +19,14 @@ async fn an_unlimited_wait_and_a_cleanup_continue_after_a_call_runs_out_of_attem
 
 #[tokio::test]
 async fn the_shortest_wait_gets_a_free_lock_and_names_a_held_one() {
-    let (_cluster, _nodes, client) = connected().await;
+    let (cluster, _nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     for lock in [client.lock("job"), client.lock("job").session(&session)] {
         let lock = lock.wait(Duration::from_nanos(1));
         let guard = lock.clone().acquire().await.unwrap();
         let error = lock.clone().acquire().await.unwrap_err();
         assert!(matches!(&error, Error::Timeout { message } if message.contains("job")), "{error:?}");
+        assert_eq!(cluster.queue(b"job").len(), 1, "a claim left behind would get the lock at its release");
         assert!(lock.try_acquire().await.unwrap_err().to_string().contains("job"));
         guard.release().await.unwrap();
     }
