@@ -70,7 +70,7 @@ jobs:
             target/debug/deps/*.d
             target/debug/deps/lib*
             target/madsim
-          key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/sdk/bindings/Cargo.lock') }}
+          key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/bindings/Cargo.lock') }}
           restore-keys: cargo-
       - run: .ci/run ${{ matrix.part && 'install' }} ${{ matrix.part }}
 

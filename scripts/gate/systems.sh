@@ -36,7 +36,7 @@ check_macos() {
     # `scripts/test NAME` also builds the slow tests.
     for_macos --all-targets || code=1
     RUSTFLAGS=$simulated_flags for_macos -p ringfence-simulation || code=1
-    for_macos --manifest-path src/sdk/bindings/Cargo.toml --workspace || code=1
+    for_macos --manifest-path src/bindings/Cargo.toml --workspace || code=1
     GOOS=darwin GOARCH=arm64 go build -C src/go ./... || code=1
     return "$code"
 }

@@ -16,6 +16,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("src/protocols/", &["src/engine/", "proto/", "src/common/"]),
     ("src/engine/", &["proto/", "src/common/"]),
     ("src/tools/", &["src/sdk/", "proto/", "src/common/"]),
+    ("src/bindings/", &["src/sdk/", "proto/", "src/common/"]),
     ("src/sdk/", &["proto/", "src/common/"]),
     ("proto/", &["src/common/"]),
     ("src/common/", &[]),

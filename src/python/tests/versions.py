@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-LOCK = ROOT / "src/sdk/bindings/Cargo.lock"
+LOCK = ROOT / "src/bindings/Cargo.lock"
 
 
 def crates(lock: Path) -> dict[tuple[str, str], dict[str, str]]:
@@ -33,7 +33,7 @@ def check() -> None:
             sys.exit(f"{LOCK} has another {crate[0]} than the root: run `scripts/packages lock`")
     versions = {one["version"] for one in ours.values() if one["name"].startswith("ringfence-")}
     if versions != {json.loads((ROOT / "src/node/package.json").read_text())["version"]}:
-        sys.exit("src/sdk/bindings/Cargo.toml and src/node/package.json need the root's version")
+        sys.exit("src/bindings/Cargo.toml and src/node/package.json need the root's version")
 
 
 if __name__ == "__main__":
