@@ -15,8 +15,9 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("src/server/", &["src/protocols/", "src/engine/", "proto/", "src/common/"]),
     ("src/protocols/", &["src/engine/", "proto/", "src/common/"]),
     ("src/engine/", &["proto/", "src/common/"]),
-    ("src/tools/", &["src/sdk/", "proto/", "src/common/"]),
-    ("src/bindings/", &["src/sdk/", "proto/", "src/common/"]),
+    ("src/tools/", &["src/extras/", "src/sdk/", "proto/", "src/common/"]),
+    ("src/bindings/", &["src/extras/patterns/", "src/sdk/", "proto/", "src/common/"]),
+    ("src/extras/", &["src/sdk/", "proto/", "src/common/"]),
     ("src/sdk/", &["proto/", "src/common/"]),
     ("proto/", &["src/common/"]),
     ("src/common/", &[]),
@@ -42,6 +43,8 @@ const NEVER: &[(&str, &[&str])] = &[
         "src/protocols/",
         &["ringfence-raft", "ringfence-grpc", "ringfence-etcd", "ringfence-http", "ringfence-zookeeper"],
     ),
+    // Applications link the patterns without the gateway.
+    ("src/extras/patterns/", &["ringfence-gateway"]),
     // The client must have few dependencies, since applications link it.
     ("src/sdk/client/", &["imbl", "openraft", "openraft-rt", "sled", "zstd"]),
 ];
@@ -189,6 +192,9 @@ fn a_dependency_upwards_is_found() {
     assert_eq!(uses("src/protocols/etcd/", "ringfence-grpc"), 1);
     assert_eq!(uses("src/tools/cli/", "ringfence-core"), 1);
     assert_eq!(uses("src/sdk/client/", "ringfence-client-fake"), 1);
+    assert_eq!(uses("src/sdk/testing/", "ringfence-patterns"), 1);
+    assert_eq!(uses("src/extras/gateway/", "ringfence-bench"), 1);
+    assert_eq!(uses("src/bindings/", "ringfence-gateway"), 1);
     assert_eq!(uses("src/engine/core/", "rand"), 1);
     assert_eq!(uses("src/stray/", "rand"), 1);
     let renamed = "x = { package = \"tonic\", version = \"1\" }";
