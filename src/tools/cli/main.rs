@@ -132,7 +132,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Kv(command) => commands::kv::run(context, command).await,
         Command::Watch(args) => commands::watch::run(context, args).await,
         Command::Lock(command) => commands::lock::run(context, command).await,
-        Command::Once(args) => patterns::once::run(context, args).await,
+        Command::Once(args) => commands::once::run(context, args).await,
         Command::Shards(command) => patterns::shards::run(context, command).await,
         Command::Saga(command) => patterns::saga::run(context, command).await,
         Command::Stream(command) => patterns::stream::run(context, command).await,

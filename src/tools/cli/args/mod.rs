@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
-use self::patterns::{gateway, once, saga, service, shards, stream};
+use self::patterns::{gateway, saga, service, shards, stream};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use ringfence_client::environment::endpoints::{self, Endpoints};
 
@@ -25,6 +25,7 @@ pub mod holding;
 pub mod import;
 pub mod kv;
 pub mod lock;
+pub mod once;
 pub mod patterns;
 pub mod session;
 pub mod tls;

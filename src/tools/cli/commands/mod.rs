@@ -11,6 +11,7 @@ pub mod kv;
 pub mod lock;
 mod lock_history;
 mod lock_keys;
+pub mod once;
 pub mod patterns;
 pub mod session;
 pub mod watch;

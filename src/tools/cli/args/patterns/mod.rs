@@ -1,7 +1,6 @@
 //! The arguments of the commands for patterns and the gateway.
 
 pub mod gateway;
-pub mod once;
 pub mod saga;
 pub mod service;
 pub mod shards;

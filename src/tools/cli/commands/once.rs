@@ -8,7 +8,7 @@ use ringfence_client::{Error, FinishedRun, Once, OnceRun, OnceTurn};
 use ringfence_proto::v1::job_outcome::Outcome;
 
 use crate::args::holding::HoldArgs;
-use crate::args::patterns::once::OnceArgs;
+use crate::args::once::OnceArgs;
 use crate::child::environment;
 use crate::context::{Context, Done};
 use crate::holding::claim_request::{Noun, Request};
