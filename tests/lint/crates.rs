@@ -43,11 +43,15 @@ const NEVER: &[(&str, &[&str])] = &[
         "src/protocols/",
         &["ringfence-raft", "ringfence-grpc", "ringfence-etcd", "ringfence-http", "ringfence-zookeeper"],
     ),
+    // The command line reaches the extras only through their commands.
+    ("src/tools/cli/", &["ringfence-gateway", "ringfence-patterns"]),
     // Applications link the patterns without the gateway.
     ("src/extras/patterns/", &["ringfence-gateway"]),
     // The client must have few dependencies, since applications link it.
     ("src/sdk/client/", &["imbl", "openraft", "openraft-rt", "sled", "zstd"]),
 ];
+/// The only crates that may depend on the command line's libraries.
+const COMMAND_LINE: &[&str] = &["src/tools/cli/", "src/extras/cli/"];
 /// The only crates that the pure core may depend on.
 const CORE_MAY_USE: &[&str] = &["bytes", "imbl", "thiserror", "xxhash-rust"];
 
@@ -100,6 +104,7 @@ fn forbidden_in(folders: &BTreeMap<String, String>, folder: &str, manifest: &str
         match (name.as_str(), folders.get(name)) {
             (name, _) if NEVER.iter().any(|(path, never)| folder.starts_with(path) && never.contains(&name)) => true,
             ("ringfence-client-fake", _) => !for_tests,
+            ("ringfence-cli-base" | "ringfence-extras-cli", _) => !COMMAND_LINE.contains(&folder),
             ("ringfence-probes", _) => folder != "simulation/" && !table.contains("cfg(madsim)"),
             ("ringfence-proto", _) if folder == "src/common/link/" => !for_tests,
             (name, _) if folder == "src/engine/core/" => !for_tests && !CORE_MAY_USE.contains(&name),
@@ -194,6 +199,7 @@ fn a_dependency_upwards_is_found() {
     assert_eq!(uses("src/sdk/client/", "ringfence-client-fake"), 1);
     assert_eq!(uses("src/sdk/testing/", "ringfence-patterns"), 1);
     assert_eq!(uses("src/extras/gateway/", "ringfence-bench"), 1);
+    assert_eq!(uses("src/extras/patterns/", "ringfence-cli-base"), 1);
     assert_eq!(uses("src/bindings/", "ringfence-gateway"), 1);
     assert_eq!(uses("src/engine/core/", "rand"), 1);
     assert_eq!(uses("src/stray/", "rand"), 1);
@@ -231,7 +237,8 @@ pub fn unsimulated_assertions(sources: &[Source]) -> Vec<String> {
     let asserts = |name: &str| overrides.get(name).and_then(|set| set.get("debug-assertions")) == Some(&true.into());
     let without: Vec<String> =
         folders().into_iter().filter_map(|(name, folder)| (!asserts(&name)).then_some(folder)).collect();
-    let never_simulated = ["src/tools/", "cluster/", "tests/"];
+    let never_simulated =
+        ["src/tools/", "src/extras/cli/", "src/extras/gateway/", "src/sdk/cli-base/", "cluster/", "tests/"];
     let simulated = sources.iter().filter(|source| {
         let is_in = |folder: &str| source.path.starts_with(folder);
         !source.is_test() && !never_simulated.into_iter().any(is_in) && without.iter().any(|folder| is_in(folder))

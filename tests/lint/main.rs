@@ -215,7 +215,14 @@ fn branches_of_a_select_have_an_order() {
 
 /// In code that the simulation runs, finds each `select!` that picks its branch at random.
 fn drawn_selects(sources: &[Source]) -> Vec<String> {
-    let outside = ["src/tools/bench/", "src/tools/versus/", "src/sdk/client/examples/", "src/tools/cli/", "tests/"];
+    let outside = [
+        "src/tools/bench/",
+        "src/tools/versus/",
+        "src/sdk/client/examples/",
+        "src/tools/cli/",
+        "src/extras/cli/",
+        "tests/",
+    ];
     let inside = sources.iter().filter(|source| !outside.iter().any(|path| source.path.starts_with(path)));
     let lines = inside.flat_map(|source| {
         let lines: Vec<(usize, &str)> = measure::code(&source.text).collect();

@@ -7,8 +7,14 @@ use std::collections::BTreeMap;
 use crate::{imports::Imports, tree::Source};
 
 /// The first file of each crate that has rooms.
-const ROOTS: [&str; 4] =
-    ["src/engine/core/lib.rs", "src/engine/raft/lib.rs", "src/engine/service/lib.rs", "src/tools/cli/main.rs"];
+const ROOTS: [&str; 6] = [
+    "src/engine/core/lib.rs",
+    "src/engine/raft/lib.rs",
+    "src/engine/service/lib.rs",
+    "src/extras/cli/lib.rs",
+    "src/sdk/cli-base/lib.rs",
+    "src/tools/cli/main.rs",
+];
 /// Maximum number of a folder's own source files, without tests and the file that lists them.
 const FILES_MAX: usize = 16;
 

@@ -6,35 +6,24 @@
 //! |---|---|
 //! | `commands` | Runs each command, in a file or folder of its name |
 //! | `holding` | Asks for a claim, waits for its grant, and holds it |
-//! | `child` | Starts, supervises and stops a child command |
 //! | `args` | Parses the command line, and holds the help texts |
-//! | `output` | Prints results and failures, and chooses the exit code |
 //!
-//! All rooms share the files beside this one. `context` creates the client, `tokens` stores the
-//! token from `ringfence login`, and `values` parses durations, numbers and session ids.
+//! `ringfence-cli-base` has the parts that the commands are built from: the client's `context`, the
+//! `output` and the `child` command. `ringfence-extras-cli` has the commands of the extras.
 
 mod args;
-mod child;
-mod cluster_status;
 mod commands;
-mod context;
 mod holding;
 mod moment;
-mod options;
-mod output;
-mod owner;
-mod signals;
-mod tokens;
-mod values;
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
+use ringfence_cli_base::{child, cluster_status, context, options, output, owner, signals, tokens, values};
 
 use crate::args::{Cli, Command};
-use crate::commands::patterns;
 use crate::context::{Context, Done};
 use crate::output::{Object, Output};
 use crate::output::{exit, failure::Failure};
@@ -133,13 +122,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Watch(args) => commands::watch::run(context, args).await,
         Command::Lock(command) => commands::lock::run(context, command).await,
         Command::Once(args) => commands::once::run(context, args).await,
-        Command::Shards(command) => patterns::shards::run(context, command).await,
-        Command::Saga(command) => patterns::saga::run(context, command).await,
-        Command::Stream(command) => patterns::stream::run(context, command).await,
         Command::Elect(command) => commands::elect::run(context, command).await,
-        Command::Service(command) => patterns::service::run(context, command).await,
-        Command::Upstream(args) => patterns::upstream::run(context, args).await,
-        Command::Gateway(args) => patterns::gateway::run(context, *args).await,
         Command::Session(command) => commands::session::run(context, command).await,
         Command::Cluster(command) => commands::cluster::run(context, command).await,
         Command::Access(command) => commands::access::run(context, command).await,
@@ -152,6 +135,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Zookeeper(command) => commands::zookeeper::run(context, command).await,
         Command::Import(command) => commands::import::run(context, command).await,
         Command::Bench(args) => commands::bench::run(context, args).await,
+        Command::Extra(extra) => ringfence_extras_cli::run(context, extra).await,
         // These commands need no cluster, and were handled before the client was created.
         Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes | Command::Fence(_) => {
             Ok(exit::DONE)

@@ -8,14 +8,6 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, tls::file};
 
-/// The token that identifies the caller.
-#[derive(Debug, Clone, Default, Args)]
-pub struct TokenArgs {
-    /// File with your token. By default, the one that `ringfence login` saved for these members.
-    #[arg(long, global = true, env = "RINGFENCE_CREDENTIALS", value_name = "FILE", value_parser = file("--credentials or RINGFENCE_CREDENTIALS"))]
-    pub credentials: Option<PathBuf>,
-}
-
 /// Where to read a password from. A password is never given on the command line, because other
 /// users can read command lines.
 #[derive(Debug, Clone, Args)]

@@ -3,22 +3,20 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
-use self::patterns::{gateway, saga, service, shards, stream};
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use ringfence_client::environment::endpoints::{self, Endpoints};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use ringfence_extras_cli::Extra;
 
-pub use self::common::{ReadArgs, RunArgs, TtlArgs};
+pub use ringfence_cli_base::args::{Global, ReadArgs, RunArgs, tls};
+
 pub use crate::values::{any_number, duration, holds, name, number, positive_duration, revisions, session_id, sort};
 
 pub mod access;
 pub mod backup;
 pub mod bench;
 pub mod cluster;
-mod common;
 pub mod elect;
 pub mod fence;
 pub mod holding;
@@ -26,9 +24,7 @@ pub mod import;
 pub mod kv;
 pub mod lock;
 pub mod once;
-pub mod patterns;
 pub mod session;
-pub mod tls;
 pub mod watch;
 pub mod zookeeper;
 
@@ -93,38 +89,6 @@ fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -
     command.mut_args(allow).mut_subcommands(|subcommand| allowing(subcommand, setting))
 }
 
-/// The options of every command.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Global options")]
-pub struct Global {
-    /// Members of the cluster, separated by commas: URLs, host:port, or just a port, which reuses
-    /// the previous host.
-    #[arg(
-        long,
-        global = true,
-        env = "RINGFENCE_ENDPOINTS",
-        value_name = "LIST",
-        default_value = endpoints::DEFAULT,
-        value_parser = members
-    )]
-    pub endpoints: Endpoints,
-    #[command(flatten)]
-    pub tls: tls::TlsArgs,
-    #[command(flatten)]
-    pub token: access::TokenArgs,
-    /// Print results as JSON, one object a line, and errors as JSON on standard error.
-    #[arg(long, global = true)]
-    pub json: bool,
-    /// Timeout for one request, including retries. Waiting for a lock or for events isn't counted
-    /// [default: 10s, and longer while a transfer progresses].
-    #[arg(long, global = true, value_name = "DURATION", value_parser = positive_duration)]
-    pub timeout: Option<Duration>,
-}
-
-fn members(text: &str) -> Result<Endpoints, String> {
-    endpoints::parse(text).map_err(|error| error.describe("--endpoints or RINGFENCE_ENDPOINTS"))
-}
-
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -143,27 +107,9 @@ pub enum Command {
     /// Make PostgreSQL or MySQL refuse the writes of a lock's former owners: sql.
     #[command(subcommand)]
     Fence(fence::FenceCommand),
-    /// Numbered shares of work, spread evenly over a fleet: run, show.
-    #[command(subcommand)]
-    Shards(shards::ShardsCommand),
-    /// Workflows that survive the crash of a worker: work, start, list, show, retry, skip, undo.
-    #[command(subcommand)]
-    Saga(saga::SagaCommand),
-    /// Event streams: append, read, follow, parked, list, trim, lag, reset.
-    #[command(subcommand)]
-    Stream(stream::StreamCommand),
     /// Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.
     #[command(subcommand)]
     Elect(elect::ElectCommand),
-    /// Service registry: run a command as an instance, list instances.
-    #[command(subcommand)]
-    Service(service::ServiceCommand),
-    /// Show the circuit breaker and the limits on calls to a service, or override the breaker.
-    #[command(after_help = service::UPSTREAM_HELP)]
-    Upstream(service::UpstreamArgs),
-    /// Forward HTTP requests to services, according to routes that are stored in the cluster.
-    #[command(after_help = gateway::HELP)]
-    Gateway(Box<gateway::GatewayArgs>),
     /// Sessions, the clients' leases: list, show, close.
     #[command(subcommand)]
     Session(session::SessionCommand),
@@ -233,6 +179,8 @@ Examples:
     /// List the exit codes.
     #[command(after_help = crate::output::exit::help())]
     ExitCodes,
+    #[command(flatten)]
+    Extra(Extra),
 }
 
 impl Command {
@@ -240,17 +188,13 @@ impl Command {
     pub fn catches_signals(&self) -> bool {
         use elect::ElectCommand;
         use lock::LockCommand;
-        matches!(
-            self,
+        match self {
             Self::Lock(LockCommand::Run(_) | LockCommand::Acquire(_) | LockCommand::Try(_))
-                | Self::Shards(shards::ShardsCommand::Run(_))
-                | Self::Saga(saga::SagaCommand::Work(_))
-                | Self::Stream(stream::StreamCommand::Follow(stream::FollowArgs { consumer: Some(_), .. }))
-                | Self::Elect(ElectCommand::Run(_))
-                | Self::Service(service::ServiceCommand::Run(_))
-                | Self::Gateway(_)
-                | Self::Once(_)
-        )
+            | Self::Elect(ElectCommand::Run(_))
+            | Self::Once(_) => true,
+            Self::Extra(extra) => extra.catches_signals(),
+            _ => false,
+        }
     }
 }
 

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::*;
 
 fn parse(line: &str) -> Result<Cli, clap::error::ErrorKind> {

@@ -12,7 +12,6 @@ pub mod lock;
 mod lock_history;
 mod lock_keys;
 pub mod once;
-pub mod patterns;
 pub mod session;
 pub mod watch;
 pub mod zookeeper;

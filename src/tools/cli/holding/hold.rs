@@ -77,7 +77,7 @@ impl Held {
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
         let mut environment = environment::variables(variable, &context.endpoints.0, &self.session, &claims);
-        environment.extend(cluster_variables(context));
+        environment.extend(context.cluster_variables());
         let lost = self.ended(context.output);
         self.guard.set_outcome(Some(JobOutcome::Succeeded(false)));
         let Finished { ended, signal, left_processes } =
@@ -219,21 +219,6 @@ async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
         Err(_) => Ok(()),
     };
     released.and(closed)
-}
-
-/// Returns the environment variables that let a child command connect to the same cluster, and
-/// authenticate as the same user.
-pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
-    let mut environment = vec![("RINGFENCE_ENDPOINTS", context.endpoints.0.join(","))];
-    environment.extend(context.tls.environment());
-    // The command may change its directory.
-    for (name, file) in
-        [("RINGFENCE_CREDENTIALS", &context.credentials), ("RINGFENCE_PASSWORD_FILE", &context.login.password_file)]
-    {
-        let file = file.as_ref().and_then(|file| std::path::absolute(file).ok());
-        environment.extend(file.as_ref().and_then(|file| file.to_str()).map(|file| (name, file.to_owned())));
-    }
-    environment
 }
 
 /// How a command under a claim has ended.

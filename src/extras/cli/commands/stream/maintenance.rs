@@ -3,14 +3,15 @@
 use ringfence_patterns::{Lag, Position, Streams, check_id};
 
 use super::lines::position_text;
-use crate::args::patterns::stream::{ResetArgs, TrimArgs};
+use crate::args::stream::{ResetArgs, TrimArgs};
 use crate::context::Context;
+use crate::errors::to_failure;
 use crate::output::failure::Failure;
 use crate::output::{Object, Table, escape, wall_time};
 
 pub async fn list(context: &Context, name: String) -> Result<(), Failure> {
     type Row = (String, [u64; 3]);
-    let all = Streams::at(&context.client, name).list().await?.into_iter();
+    let all = Streams::at(&context.client, name).list().await.map_err(to_failure)?.into_iter();
     let all: Vec<Row> =
         all.map(|(name, has)| (name, [*has.start(), *has.end(), has.end() - has.start() + 1])).collect();
     let object = |(name, [first, last, events]): &Row| {
@@ -31,9 +32,9 @@ pub async fn list(context: &Context, name: String) -> Result<(), Failure> {
 }
 
 pub async fn trim(context: &Context, args: TrimArgs) -> Result<(), Failure> {
-    args.stream.iter().try_for_each(|stream| check_id("stream", stream))?;
+    args.stream.iter().try_for_each(|stream| check_id("stream", stream)).map_err(to_failure)?;
     let streams = Streams::at(&context.client, &args.name);
-    let mut all = streams.list().await?;
+    let mut all = streams.list().await.map_err(to_failure)?;
     all.retain(|name, _| args.stream.as_ref().is_none_or(|only| only == name));
     if all.is_empty() {
         let which = args.stream.map(|name| format!(" {name:?}")).unwrap_or_default();
@@ -45,12 +46,13 @@ pub async fn trim(context: &Context, args: TrimArgs) -> Result<(), Failure> {
         let through = versions.end().saturating_sub(args.keep.unwrap_or(1)).min(args.through.unwrap_or(u64::MAX));
         if versions.contains(&through) {
             wanted += through - versions.start() + 1;
-            deleted += streams.trim(&name, through).await?;
+            deleted += streams.trim(&name, through).await.map_err(to_failure)?;
         }
     }
     let held = wanted.saturating_sub(deleted);
     if held > 0
-        && let Some((slowest, _)) = streams.consumers().await?.into_iter().min_by_key(|(_, position)| *position)
+        && let Some((slowest, _)) =
+            streams.consumers().await.map_err(to_failure)?.into_iter().min_by_key(|(_, position)| *position)
     {
         context.output.warn(&format!("kept {} that the consumer {slowest:?} hasn't passed", events(held)));
     }
@@ -61,9 +63,9 @@ pub async fn trim(context: &Context, args: TrimArgs) -> Result<(), Failure> {
 pub async fn lag(context: &Context, name: String, only: Option<String>) -> Result<(), Failure> {
     type Row = (String, Lag, usize);
     let (streams, mut all) = (Streams::at(&context.client, name), Vec::new());
-    for (consumer, lag) in streams.lag().await? {
+    for (consumer, lag) in streams.lag().await.map_err(to_failure)? {
         if only.as_ref().is_none_or(|only| *only == consumer) {
-            let parked = streams.parked(&consumer).await?.len();
+            let parked = streams.parked(&consumer).await.map_err(to_failure)?.len();
             all.push((consumer, lag, parked));
         }
     }
@@ -90,23 +92,23 @@ pub async fn reset(context: &Context, args: ResetArgs) -> Result<(), Failure> {
     let (streams, consumer) = (Streams::at(&context.client, args.name), args.consumer.as_str());
     let object = Object::new().field("consumer", consumer).field("removed", args.remove);
     if args.remove {
-        streams.remove_consumer(consumer).await?;
+        streams.remove_consumer(consumer).await.map_err(to_failure)?;
         return context.output.either(|| object, || format!("removed the consumer {consumer}"));
     }
     let lag = async || streams.lag().await.map(|mut all| all.remove(consumer));
-    let before = lag().await?.map(|lag| lag.events);
+    let before = lag().await.map_err(to_failure)?.map(|lag| lag.events);
     // A mistyped name would hold up retention for ever.
     if before.is_none() && !args.create {
         return Err(unknown(consumer).next("check the name with `ringfence stream lag`, or add --create"));
     }
     let to = match args.after {
         Some(after) => Position { index: after.index + 1, ..after },
-        None if args.to_end => streams.end().await?,
+        None if args.to_end => streams.end().await.map_err(to_failure)?,
         None => Position::default(),
     };
-    streams.reset_consumer(consumer, to).await?;
-    let Lag { events: now, stream: only, .. } = lag().await?.unwrap_or_default();
-    let mut trimmed = streams.trimmed_since(to).await?;
+    streams.reset_consumer(consumer, to).await.map_err(to_failure)?;
+    let Lag { events: now, stream: only, .. } = lag().await.map_err(to_failure)?.unwrap_or_default();
+    let mut trimmed = streams.trimmed_since(to).await.map_err(to_failure)?;
     trimmed.retain(|stream, _| only.as_ref().is_none_or(|only| only == stream));
     if let Some((stream, first)) = trimmed.first_key_value() {
         let verb = if args.after.is_some() { "may miss" } else { "will miss" };

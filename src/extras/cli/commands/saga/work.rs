@@ -7,8 +7,9 @@ use ringfence_gateway::steps::{Caller, Data, Definition, Metrics, Setback};
 use ringfence_patterns::{Error, Saga, Step, Worker};
 
 use super::{file, spans};
-use crate::args::patterns::saga::WorkArgs;
+use crate::args::saga::WorkArgs;
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::failure::Failure;
 use crate::output::{Object, Output, escape};
 use crate::signals::{Signals, exit_code};
@@ -51,13 +52,13 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
         spans.iter().for_each(|spans| spans.add(report));
     });
     let worker = tokio::select! {
-        worker = join(context, &definition, saga) => worker?,
+        worker = join(context, &definition, saga) => worker.map_err(to_failure)?,
         _ = signals.next_end() => return Ok(exit::DONE),
     };
     metrics.sample(&worker);
     announce(context.output, "working", &definition, admin.as_deref());
     tokio::select! {
-        error = supervise(context.output, &worker, &metrics) => return Err(error.into()),
+        error = supervise(context.output, &worker, &metrics) => return Err(to_failure(error)),
         _ = signals.next_end() => {}
     }
     if let calls @ 1.. = worker.load().calls {

@@ -16,15 +16,15 @@ use tokio::time::{sleep, timeout};
 
 use self::failures::Failures;
 use crate::args::RunArgs;
-use crate::args::patterns::shards::{ShardsCommand, ShardsRunArgs};
+use crate::args::shards::{ShardsCommand, ShardsRunArgs};
 use crate::child::run::{Ended, run_in_background};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::failure::Failure;
 use crate::output::{Object, Output, Table, escape, session_or_dash, session_or_null};
 use crate::signals::Signals;
 use crate::{
     child::{become_command, environment},
-    holding::hold,
     output::exit,
     owner,
 };
@@ -58,7 +58,7 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
     let commands = Arc::new(Commands {
         args: args.run.clone(),
         endpoints: context.endpoints.0.clone(),
-        variables: hold::cluster_variables(context),
+        variables: context.cluster_variables(),
         output: context.output,
         signals: broadcast::Sender::new(16),
         running: (0..args.shares).map(|_| Mutex::new(())).collect(),
@@ -136,7 +136,7 @@ async fn take_shares(
         worker.failed().await
     };
     let done = tokio::select! {
-        error = failed => Err(error.into()),
+        error = failed => Err(to_failure(error)),
         () = signals.forward_until_end(&commands.signals) => Ok(None),
         why = broken(context, &args.name, &commands.failures) => Ok(Some(why)),
     };
@@ -224,7 +224,7 @@ struct Row {
 }
 
 async fn show(context: &Context, name: &str) -> Done {
-    let info = Shards::describe(&context.client, name).await?;
+    let info = Shards::describe(&context.client, name).await.map_err(to_failure)?;
     // Ignore errors: a session may have just ended, or be hidden from this user. The table then
     // shows only the session's id.
     let describe = async |id: u64| (id, context.client.sessions().describe(id).await.ok());

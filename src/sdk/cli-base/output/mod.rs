@@ -4,7 +4,6 @@ pub mod exit;
 pub mod failure;
 pub mod log;
 pub mod next_step;
-pub mod pattern_errors;
 pub mod shapes;
 pub mod stderr;
 

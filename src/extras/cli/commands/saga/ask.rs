@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use ringfence_patterns::{Asked, Error, RunInfo, RunState, Runs};
 
-use crate::args::patterns::saga::AskArgs;
+use crate::args::saga::AskArgs;
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, escape};
@@ -61,9 +62,12 @@ type Selected = (String, Result<RunInfo, Error>);
 pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
     let (output, name, asked) = (context.output, args.name.as_str(), verb.as_str());
     let reason = args.reason.as_deref().or((verb == Verb::Undo).then_some("an operator undid it"));
-    let runs = &reason.into_iter().fold(Runs::of(&context.client, name)?, Runs::because);
-    let selected =
-        if args.ids.is_empty() { select(context, runs, verb, &args).await? } else { named(runs, &args).await };
+    let runs = &reason.into_iter().fold(Runs::of(&context.client, name).map_err(to_failure)?, Runs::because);
+    let selected = if args.ids.is_empty() {
+        select(context, runs, verb, &args).await.map_err(to_failure)?
+    } else {
+        named(runs, &args).await
+    };
     let object = |(id, seen): &Selected, applied: bool| {
         let (seen, object) = (seen.as_ref().ok(), Object::new().field("name", name).field("id", id.as_str()));
         let object = object.field("asked", asked).field("applied", applied);
@@ -81,7 +85,7 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
     let (is_single, is_bound) = (args.ids.len() == 1, verb != Verb::Undo || args.stuck || args.step.is_some());
     // If the saga has no worker, each request takes the lock of its run's share, and two requests
     // for the same share would conflict. So send the requests one at a time.
-    let at_once = if is_single || runs.workers().await?.is_empty() { 1 } else { AT_ONCE };
+    let at_once = if is_single || runs.workers().await.map_err(to_failure)?.is_empty() { 1 } else { AT_ONCE };
     let send = async |(id, seen): &Selected| {
         verb.send(runs, id, is_bound.then_some(seen.as_ref().map_err(Error::clone)?)).await
     };
@@ -107,16 +111,16 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
                 )?;
                 left_out += 1;
             }
-            Err(error) if is_single => return Err(error.into()),
+            Err(error) if is_single => return Err(to_failure(error)),
             Err(error @ Error::Client(_)) => {
                 let unanswered = selected.iter().skip_while(|other| other.0 != run.0);
                 let ids = Vec::from_iter(unanswered.map(|(id, _)| escape(id.as_bytes())));
-                let failure = Failure::from(error);
+                let failure = to_failure(error);
                 let message = format!("{}; the {asked} isn't confirmed for: {}", failure.message, ids.join(" "));
                 return Err(Failure { message, ..failure });
             }
             Err(error) => {
-                output.failure(&error.into());
+                output.failure(&to_failure(error));
                 refused += 1;
             }
         }

@@ -7,9 +7,10 @@ use ringfence_gateway::ReadinessCheck;
 use ringfence_patterns::{Health, Instance, Registration, Service, check_address};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::args::patterns::service::{ServiceCommand, ServiceRunArgs};
+use crate::args::service::{ServiceCommand, ServiceRunArgs};
 use crate::child::run::{self, Ended};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, Output, Table, escape};
@@ -31,7 +32,7 @@ pub async fn run(context: &Context, command: ServiceCommand) -> Done {
 }
 
 async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
-    check_address(&args.address)?;
+    check_address(&args.address).map_err(to_failure)?;
     let check = ReadinessCheck::new(&args.address, args.ready.as_deref());
     let check = check.map_err(|error| Failure::usage(error.to_string()))?;
     let (mut signals, mut forwarded) = (Signals::new()?, Signals::new()?.delay_end(args.drain));
@@ -42,7 +43,9 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
     tokio::select! {
         biased;
         signal = signals.next_end() => return Ok(exit_code(signal as i32)),
-        published = timeout(context.timeout, registration.published()) => published.unwrap_or(Ok(()))?,
+        published = timeout(context.timeout, registration.published()) => {
+            published.unwrap_or(Ok(())).map_err(to_failure)?;
+        }
     }
     let supervise = async {
         tokio::select! {
@@ -110,7 +113,7 @@ async fn list(context: &Context, name: &str) -> Done {
     let names = if is_prefix { services_below(context, name).await? } else { vec![name.to_owned()] };
     let mut rows = Vec::new();
     for name in names {
-        let instances = Service::instances(&context.client, &name).await?;
+        let instances = Service::instances(&context.client, &name).await.map_err(to_failure)?;
         rows.extend(instances.into_iter().map(|instance| (name.clone(), instance)));
     }
     let object = |(name, instance): &(String, Instance)| {

@@ -174,6 +174,21 @@ impl Context {
         self.client.with_freshness(freshness(read))
     }
 
+    /// Returns the environment variables that let a child command connect to the same cluster, and
+    /// authenticate as the same user.
+    pub fn cluster_variables(&self) -> Vec<(&'static str, String)> {
+        let mut environment = vec![("RINGFENCE_ENDPOINTS", self.endpoints.0.join(","))];
+        environment.extend(self.tls.environment());
+        // The command may change its directory.
+        for (name, file) in
+            [("RINGFENCE_CREDENTIALS", &self.credentials), ("RINGFENCE_PASSWORD_FILE", &self.login.password_file)]
+        {
+            let file = file.as_ref().and_then(|file| std::path::absolute(file).ok());
+            environment.extend(file.as_ref().and_then(|file| file.to_str()).map(|file| (name, file.to_owned())));
+        }
+        environment
+    }
+
     /// Prints a command's result, as JSON or as text, and ends the command with success.
     pub fn finish(&self, object: impl FnOnce() -> Object, line: impl FnOnce() -> String) -> Done {
         self.output.either(object, line).map(|()| exit::DONE)

@@ -10,8 +10,9 @@ mod work;
 use ringfence_patterns::{Error, Outcome, Runs};
 
 use self::ask::Verb;
-use crate::args::patterns::saga::{ListArgs, RunName, SagaCommand, SignalArgs, StartArgs};
+use crate::args::saga::{ListArgs, RunName, SagaCommand, SignalArgs, StartArgs};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, escape};
@@ -36,8 +37,8 @@ pub async fn run(context: &Context, command: SagaCommand) -> Done {
 async fn start(context: &Context, args: StartArgs) -> Done {
     let RunName { name, id } = &args.run;
     let data = file::json(args.file.as_deref(), args.data.as_deref())?;
-    let runs = Runs::of(&context.client, name)?;
-    let run = runs.start(id, &data).await?;
+    let runs = Runs::of(&context.client, name).map_err(to_failure)?;
+    let run = runs.start(id, &data).await.map_err(to_failure)?;
     if run.is_new() {
         warn_without_workers(context, &runs, name).await;
     }
@@ -46,7 +47,7 @@ async fn start(context: &Context, args: StartArgs) -> Done {
         let line = if run.is_new() { "started" } else { "a run with this id exists; nothing was changed" };
         return context.finish(object, || line.to_owned());
     }
-    let outcome = run.outcome().await?;
+    let outcome = run.outcome().await.map_err(to_failure)?;
     show(context, &args.run).await?;
     match outcome {
         Outcome::Done(_) => Ok(exit::DONE),
@@ -60,12 +61,12 @@ async fn start(context: &Context, args: StartArgs) -> Done {
 async fn signal(context: &Context, args: SignalArgs) -> Done {
     let (RunName { name, id }, signal) = (&args.run, args.signal.as_str());
     let data = file::json(args.file.as_deref(), args.data.as_deref())?;
-    let runs = Runs::of(&context.client, name)?;
+    let runs = Runs::of(&context.client, name).map_err(to_failure)?;
     let is_new = runs.signal(id, signal, &data).await.map_err(|error| match error {
         Error::Conflict { .. } => {
-            Failure::from(error).next("the signal was not stored; `ringfence saga show` has the run")
+            to_failure(error).next("the signal was not stored; `ringfence saga show` has the run")
         }
-        error => error.into(),
+        error => to_failure(error),
     })?;
     warn_without_workers(context, &runs, name).await;
     let object = Object::new().field("name", name.as_str()).field("id", id.as_str()).field("signal", signal);
@@ -82,11 +83,11 @@ async fn warn_without_workers(context: &Context, runs: &Runs, name: &str) {
 }
 
 async fn list(context: &Context, args: ListArgs) -> Done {
-    let runs = Runs::of(&context.client, &args.name)?;
+    let runs = Runs::of(&context.client, &args.name).map_err(to_failure)?;
     let (mut found, empty) = if args.ended {
-        (runs.ended(args.limit.unwrap_or(ENDED_LIMIT + 1)).await?, "no run has ended")
+        (runs.ended(args.limit.unwrap_or(ENDED_LIMIT + 1)).await.map_err(to_failure)?, "no run has ended")
     } else {
-        (runs.open().await?, if args.stuck { "no run is stuck" } else { "no run is open" })
+        (runs.open().await.map_err(to_failure)?, if args.stuck { "no run is stuck" } else { "no run is open" })
     };
     if args.ended && args.limit.is_none() && found.len() > ENDED_LIMIT as usize {
         found.truncate(ENDED_LIMIT as usize);
@@ -102,7 +103,7 @@ async fn list(context: &Context, args: ListArgs) -> Done {
 }
 
 async fn show(context: &Context, RunName { name, id }: &RunName) -> Done {
-    let run = Runs::of(&context.client, name)?.get(id).await?;
+    let run = Runs::of(&context.client, name).map_err(to_failure)?.get(id).await.map_err(to_failure)?;
     let text = if context.output.is_json() { shown::json_with_data(name, &run) } else { shown::lines(name, &run) };
     context.output.line(&text)?;
     Ok(exit::DONE)

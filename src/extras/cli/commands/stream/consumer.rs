@@ -9,14 +9,15 @@ use ringfence_patterns::{Error, HandlerError, Outage, RecordedEvent, Streams};
 use tokio::sync::{Mutex, broadcast, oneshot};
 
 use crate::args::RunArgs;
-use crate::args::patterns::stream::FollowArgs;
+use crate::args::stream::FollowArgs;
 use crate::child::run::{Ended, run_in_background};
 use crate::context::Context;
+use crate::errors::to_failure;
 use crate::options::Optional;
 use crate::output::Object;
 use crate::output::failure::Failure;
 use crate::signals::Signals;
-use crate::{child::become_command, holding::hold, output::log};
+use crate::{child::become_command, output::log};
 
 /// The exit code with which the command reports an outage: `EX_TEMPFAIL` of `sysexits.h`.
 const OUTAGE: u8 = 75;
@@ -36,7 +37,7 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     log::start(context.output.is_json());
     let handler = Arc::new(Handler {
         args: RunArgs { grace: args.grace, command: args.command },
-        variables: hold::cluster_variables(context),
+        variables: context.cluster_variables(),
         signals: broadcast::Sender::new(16),
         running: Arc::default(),
     });
@@ -63,7 +64,7 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
         }
     };
     let done = tokio::select! {
-        error = failed => Err(error.into()),
+        error = failed => Err(to_failure(error)),
         () = signals.forward_until_end(&handler.signals) => Ok(()),
     };
     // Wait for the running command first, so that the consumer keeps its lock until the command has

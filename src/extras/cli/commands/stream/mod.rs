@@ -12,8 +12,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use self::lines::{columns, json, position_text};
-use crate::args::patterns::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCommand};
+use crate::args::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCommand};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, Table, escape, while_read};
@@ -33,7 +34,7 @@ pub async fn run(context: &Context, command: StreamCommand) -> Done {
         StreamCommand::Lag { name, consumer } => maintenance::lag(context, name, consumer).await?,
         StreamCommand::Reset(args) => maintenance::reset(context, args).await?,
         StreamCommand::Follow(args) => {
-            args.stream.iter().try_for_each(|stream| check_id("stream", stream))?;
+            args.stream.iter().try_for_each(|stream| check_id("stream", stream)).map_err(to_failure)?;
             match args.consumer.clone() {
                 Some(name) => consumer::run(context, name, args).await?,
                 None => while_read(follow(context, args)).await?,
@@ -69,7 +70,7 @@ async fn append(context: &Context, args: AppendArgs) -> Result<(), Failure> {
         (Streams::at(&context.client, args.name), args.expect.map_or(Expected::Any, Expected::Version));
     let version = streams.append(&args.stream, expected, events).await.map_err(|error| match error {
         Error::Conflict { message } => Failure::no("CONFLICT", message).next("read the stream again, and decide again"),
-        other => other.into(),
+        other => to_failure(other),
     })?;
     let object = || Object::new().field("stream", args.stream.as_str()).field("version", version);
     context.output.either(object, || version.to_string())
@@ -77,10 +78,10 @@ async fn append(context: &Context, args: AppendArgs) -> Result<(), Failure> {
 
 async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {
     let streams = Streams::at(&context.client, args.name);
-    let last = streams.version(&args.stream).await?.min(args.to.unwrap_or(u64::MAX));
+    let last = streams.version(&args.stream).await.map_err(to_failure)?.min(args.to.unwrap_or(u64::MAX));
     let mut next = args.from.unwrap_or(1).max(1);
     while next <= last {
-        let events = streams.read(&args.stream, next).await?;
+        let events = streams.read(&args.stream, next).await.map_err(to_failure)?;
         // Fail if events are missing: a state computed from only some of the events would be
         // silently wrong.
         let found = events.first().map(RecordedEvent::version);
@@ -114,7 +115,7 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(to_failure(error)),
         };
         context.note_answer();
         for (position, event) in events {
@@ -123,7 +124,7 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
             }
             let position = position_text(position);
             let skip = format!("correct the record, or skip it with --after {position}");
-            let event = event.map_err(|error| Failure::from(error).next(skip))?;
+            let event = event.map_err(|error| to_failure(error).next(skip))?;
             if args.stream.as_ref().is_none_or(|stream| stream == event.stream()) {
                 context.output.line(&match context.output.is_json() {
                     true => json(Object::new().field("position", position), &event),
@@ -138,9 +139,9 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
 
 async fn parked(context: &Context, args: ParkedArgs) -> Result<(), Failure> {
     let (streams, consumer) = (Streams::at(&context.client, args.name), args.consumer.as_str());
-    let mut events = streams.parked(consumer).await?;
-    if events.is_empty() && !streams.consumers().await?.contains_key(consumer) {
-        return Err(Error::NotFound { message: format!("there is no consumer {consumer:?}") }.into());
+    let mut events = streams.parked(consumer).await.map_err(to_failure)?;
+    if events.is_empty() && !streams.consumers().await.map_err(to_failure)?.contains_key(consumer) {
+        return Err(to_failure(Error::NotFound { message: format!("there is no consumer {consumer:?}") }));
     }
     if let Some(missing) = args.positions.iter().find(|wanted| events.iter().all(|event| event.position != **wanted)) {
         let message = format!("no event is parked at {}", position_text(*missing));
@@ -149,9 +150,9 @@ async fn parked(context: &Context, args: ParkedArgs) -> Result<(), Failure> {
     events.retain(|event| args.positions.is_empty() || args.positions.contains(&event.position));
     for event in &events {
         if args.retry {
-            streams.redeliver(consumer, event.position).await?;
+            streams.redeliver(consumer, event.position).await.map_err(to_failure)?;
         } else if args.dismiss {
-            streams.dismiss(consumer, event.position).await?;
+            streams.dismiss(consumer, event.position).await.map_err(to_failure)?;
         }
     }
     let object = |event: &Parked| {

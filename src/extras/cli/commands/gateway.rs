@@ -9,8 +9,9 @@ use ringfence_tls::{Acceptor, Group, Source};
 use serde_json::{Map, Value};
 use tokio::net::TcpListener;
 
-use crate::args::patterns::gateway::{GatewayArgs, GatewayCommand, Keys, RouteCommand, RouteOptions, RoutePutArgs};
+use crate::args::gateway::{GatewayArgs, GatewayCommand, Keys, RouteCommand, RouteOptions, RoutePutArgs};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, Table, escape, ms};
@@ -28,7 +29,7 @@ pub async fn run(context: &Context, args: GatewayArgs) -> Done {
         RouteCommand::Put(args) => put(context, *args).await?,
         RouteCommand::List { name } => list(context, &name).await?,
         RouteCommand::Delete { name, route } => {
-            Routes::of(&context.client, &name)?.delete(&route).await?;
+            Routes::of(&context.client, &name).map_err(to_failure)?.delete(&route).await.map_err(to_failure)?;
             let object = || Object::new().field("route", route.as_str()).field("deleted", true);
             context.output.either(object, || format!("deleted the route {}", escape(route.as_bytes())))?;
         }
@@ -45,7 +46,7 @@ async fn serve(context: &Context, args: GatewayArgs) -> Done {
     let mut gateway = tokio::select! {
         biased;
         signal = signals.next_end() => return Ok(exit_code(signal as i32)),
-        gateway = Gateway::open(&context.client, name, options) => gateway?,
+        gateway = Gateway::open(&context.client, name, options) => gateway.map_err(to_failure)?,
     };
     if let Some(Keys::Url(url)) = &args.jwt_keys {
         gateway = gateway.with_key_url(url).map_err(|error| Failure::usage(format!("--jwt-keys: {error}")))?;
@@ -154,7 +155,7 @@ fn record(options: RouteOptions) -> RouteRecord {
 }
 
 async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
-    let routes = Routes::of(&context.client, &args.name)?;
+    let routes = Routes::of(&context.client, &args.name).map_err(to_failure)?;
     let route = match &args.file {
         None => record(args.options),
         Some(file) => {
@@ -164,7 +165,7 @@ async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
             routes.read(&bytes).map_err(refusal)?
         }
     };
-    routes.put_record(&args.route, &route).await?;
+    routes.put_record(&args.route, &route).await.map_err(to_failure)?;
     if route.at.is_empty() && ringfence_patterns::check_address(&route.to).is_ok() {
         context.output.warn("--to names a registered service; to call an address, give it with --at");
     }
@@ -172,7 +173,7 @@ async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context, name: &str) -> Result<(), Failure> {
-    print(context, &Routes::of(&context.client, name)?.records().await?)
+    print(context, &Routes::of(&context.client, name).map_err(to_failure)?.records().await.map_err(to_failure)?)
 }
 
 type Row = (String, Result<RouteRecord, String>);

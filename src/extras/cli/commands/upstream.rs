@@ -2,8 +2,9 @@
 
 use ringfence_patterns::{Force, Health, Service, Upstream};
 
-use crate::args::patterns::service::{Action, UpstreamArgs};
+use crate::args::service::{Action, UpstreamArgs};
 use crate::context::{Context, Done};
+use crate::errors::to_failure;
 use crate::output::{Object, aligned, escape};
 
 /// Applies the override, if there is one, and shows the state.
@@ -15,9 +16,10 @@ pub async fn run(context: &Context, args: UpstreamArgs) -> Done {
             Action::Close => Force::Closed,
             Action::Auto => Force::Auto,
         };
-        Upstream::force(client, name, force, args.reason.as_deref().unwrap_or_default()).await?;
+        Upstream::force(client, name, force, args.reason.as_deref().unwrap_or_default()).await.map_err(to_failure)?;
     }
-    let (status, instances) = tokio::try_join!(Upstream::status(client, name), Service::instances(client, name))?;
+    let (status, instances) =
+        tokio::try_join!(Upstream::status(client, name), Service::instances(client, name)).map_err(to_failure)?;
     let ready = instances.iter().filter(|instance| instance.health == Health::Ready).count();
     let is_forced = status.forced != Force::Auto;
     // One caller alone can't open the shared breaker. But if every caller has opened its own local
