@@ -17,7 +17,7 @@ use super::{
     backoff::RetryPolicy,
     binding::{Binding, Known, Origin},
     error::{Error, Result},
-    health::Table,
+    health_table::Table,
     login::Login,
     pulse::Pulse,
     random::random_below,

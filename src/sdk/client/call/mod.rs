@@ -20,6 +20,7 @@ mod dispatcher;
 mod error;
 mod freshness;
 mod health;
+mod health_table;
 mod ids;
 mod indirect;
 mod logging_in;

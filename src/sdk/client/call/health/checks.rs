@@ -9,8 +9,13 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::table::{Record, Results};
-use crate::{call::dispatcher::Dispatcher, wire::Address};
+use crate::{
+    call::{
+        dispatcher::Dispatcher,
+        health_table::{Record, Results},
+    },
+    wire::Address,
+};
 
 /// A member that takes longer fails the check.
 const CHECK_TIME: Duration = Duration::from_millis(1500);

@@ -9,12 +9,11 @@
 //! 3. The call leaves if the member led and has a successor, or if another member has passed and
 //!    this one still shows no life. So nothing moves while the whole cluster has no leader.
 //!
-//! `table` records what each member has shown, and `checks` lets all calls share a check.
+//! `health_table` records what each member has shown, and `checks` lets all calls share a check.
 //! `heartbeats` listens to a member for all the calls that stay open there.
 
 mod checks;
 mod heartbeats;
-mod table;
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -24,7 +23,6 @@ use tokio::time::{Instant, sleep};
 
 use super::dispatcher::Dispatcher;
 use crate::wire::Address;
-pub(super) use table::Table;
 
 /// A call that has had no answer for this long is slow.
 const SLOW: Duration = Duration::from_millis(150);

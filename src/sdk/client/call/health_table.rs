@@ -9,14 +9,14 @@ use tokio::{sync::oneshot, time::Instant};
 use crate::wire::Address;
 
 #[derive(Debug, Default)]
-pub(in crate::call) struct Table(Mutex<BTreeMap<Address, Arc<Record>>>);
+pub(super) struct Table(Mutex<BTreeMap<Address, Arc<Record>>>);
 
 impl Table {
     pub(super) fn record(&self, address: &Address) -> Arc<Record> {
         self.0.lock().entry(address.clone()).or_default().clone()
     }
 
-    pub(in crate::call) fn keep_only(&self, addresses: &[Address]) {
+    pub(super) fn keep_only(&self, addresses: &[Address]) {
         self.0.lock().retain(|address, _| addresses.contains(address));
     }
 }
