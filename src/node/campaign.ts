@@ -2,9 +2,30 @@
 
 import { debuglog, inspect } from "node:util";
 import { run, type Handle } from "./engine";
-import type { Data, LeadOptions } from "./options";
+import type { Data, LeaseOptions } from "./options";
 
 const debug = debuglog("ringfence");
+
+export interface LeadOptions extends LeaseOptions {
+  /** 0 to 65535. Of the candidates that wait, the one with the highest leads next. */
+  priority?: number;
+  /** Ends a term once a candidate with a higher priority has waited so many milliseconds. */
+  yieldAfter?: number;
+  /** The value that observers see, such as this candidate's address. */
+  value?: Data;
+  /** Ends the campaign, and aborts the signal of the present term. */
+  signal?: AbortSignal;
+  /** Shows the campaign to a health check. */
+  status?: CampaignStatus;
+}
+
+export interface WhileLeadingOptions extends LeadOptions {
+  /**
+   * True makes any error of the work a warning that ends only the term. A function decides that for
+   * each error that would end the campaign.
+   */
+  keepGoing?: boolean | ((error: unknown) => boolean | PromiseLike<boolean>);
+}
 
 /** A health check should fail for the last two. */
 export type CampaignState = "waiting" | "leading" | "stopping" | "hung" | "ended";

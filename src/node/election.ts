@@ -1,7 +1,7 @@
 // Elections, for candidates and observers.
 
 import { inspect } from "node:util";
-import { Campaign } from "./campaign";
+import { Campaign, type LeadOptions, type WhileLeadingOptions } from "./campaign";
 import { call, callUntil, type Handle } from "./engine";
 import {
   LockLostError,
@@ -12,14 +12,7 @@ import {
   UntrustedError,
 } from "./errors";
 import { entryOf, Lock, watched, type Grant } from "./locks";
-import {
-  splitWork,
-  type Abortable,
-  type Data,
-  type LeadOptions,
-  type WhileLeadingOptions,
-  type Work,
-} from "./options";
+import { splitWork, type Abortable, type Data, type Work } from "./options";
 import { follow } from "./streams";
 
 export interface Leader {

@@ -3,7 +3,12 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 
-export { CampaignStatus, type CampaignState } from "./campaign";
+export {
+  CampaignStatus,
+  type CampaignState,
+  type LeadOptions,
+  type WhileLeadingOptions,
+} from "./campaign";
 export { Client, type Holder, type LockDecorator } from "./client";
 export type { LockName } from "./decorator";
 export type { Election, Leader, Term } from "./election";
@@ -17,7 +22,6 @@ export type {
   ClaimsOptions,
   ClientOptions,
   Data,
-  LeadOptions,
   ListOptions,
   LockOptions,
   LocksOptions,
@@ -25,7 +29,6 @@ export type {
   PutOptions,
   SessionOptions,
   WatchOptions,
-  WhileLeadingOptions,
 } from "./options";
 export type { Change, Delete, Put, State } from "./streams";
 export * from "./txn";

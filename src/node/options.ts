@@ -1,7 +1,5 @@
 // The arguments of calls. All times are milliseconds. The engine checks each option.
 
-import type { CampaignStatus } from "./campaign";
-
 /** A key, value or name. A string is encoded as UTF-8. */
 export type Data = string | Uint8Array;
 
@@ -52,7 +50,7 @@ export interface ClaimOptions extends Abortable {
   value?: Data;
 }
 
-interface LeaseOptions extends SessionOptions {
+export interface LeaseOptions extends SessionOptions {
   /** The longest hold in milliseconds. The lock then counts as lost, and isn't renewed. */
   maxHold?: number;
   /** The longest time without `progress` in milliseconds. The lock then counts as lost. */
@@ -67,27 +65,6 @@ export interface ClaimsOptions extends Omit<ClaimOptions, "shared" | "permits"> 
 }
 
 export interface LocksOptions extends ClaimsOptions, LeaseOptions {}
-
-export interface LeadOptions extends LeaseOptions {
-  /** 0 to 65535. Of the candidates that wait, the one with the highest leads next. */
-  priority?: number;
-  /** Ends a term once a candidate with a higher priority has waited so many milliseconds. */
-  yieldAfter?: number;
-  /** The value that observers see, such as this candidate's address. */
-  value?: Data;
-  /** Ends the campaign, and aborts the signal of the present term. */
-  signal?: AbortSignal;
-  /** Shows the campaign to a health check. */
-  status?: CampaignStatus;
-}
-
-export interface WhileLeadingOptions extends LeadOptions {
-  /**
-   * True makes any error of the work a warning that ends only the term. A function decides that for
-   * each error that would end the campaign.
-   */
-  keepGoing?: boolean | ((error: unknown) => boolean | PromiseLike<boolean>);
-}
 
 export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
   /**
