@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakSet
 
 from ._native import Call, Engine, Mailbox
@@ -21,8 +21,6 @@ from .errors import ForkedError, _unwrap
 
 if TYPE_CHECKING:
     from logging import Logger
-
-    from ._base import BaseHold
 
 Callback = Callable[[list[Any]], None]
 # Seconds between two attempts to interrupt a thread.
@@ -166,6 +164,14 @@ class Inbox:
             pending[0].cancel()
 
 
+class Closable(Protocol):
+    """A lock or session, as the close of its client and the program's exit see it."""
+
+    def _belongs_to(self, owner: object) -> bool: ...
+
+    def _prepare_close(self, is_exit: bool) -> None: ...
+
+
 class Process:
     """The engine of one process, with the threads that report losses and warnings."""
 
@@ -182,7 +188,7 @@ class Process:
         # For all greenlets of the main thread.
         self._shared: Inbox | None = None
         self._start_real_thread = None if threads_are_greenlets() else _thread.start_new_thread
-        self.holds: set[BaseHold] = set()
+        self.holds: set[Closable] = set()
         self._log.start("log", {}, self._warn)
 
     def add_client(self, client: object) -> None:
