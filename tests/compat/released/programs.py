@@ -33,7 +33,8 @@ def flags(program: Path, *words: str) -> Listing:
     for values in re.findall(r"\[possible values: (.*?)\]", text):
         facts.update(values.split(", "))
     listing = {" ".join([program.name, *words]): facts}
-    for command in re.findall(r"^  (\S+)", section("Commands", text), re.MULTILINE):
+    commands = "\n".join(section(title, text) for title in ("Commands", "Extras"))
+    for command in re.findall(r"^  (\S+)", commands, re.MULTILINE):
         if command != "help":
             listing |= flags(program, *words, command)
     return listing

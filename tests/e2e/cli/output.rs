@@ -212,3 +212,23 @@ async fn a_program_without_a_login_learns_how_to_get_one() {
     let [option, file] = by(&fresh);
     cli.text(&[&option, &file, "kv", "list"]).await;
 }
+
+#[tokio::test]
+async fn the_help_lists_the_extras_last() {
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    let help = cli.text(&["help"]).await;
+    let (before, after) = help.split_once("\nExtras:\n").expect("the extras have a heading");
+    let rows = after.lines().take_while(|line| !line.is_empty());
+    let extras: Vec<&str> = rows.filter_map(|row| row.split_whitespace().next()).collect();
+    assert_eq!(extras, ["shards", "saga", "stream", "service", "upstream", "gateway"]);
+    assert!(before.contains("\n  once "), "{help}");
+
+    let completions = cli.text(&["completions", "fish"]).await;
+    let pages = tempfile::tempdir().unwrap();
+    cli.text(&["man-pages", pages.path().to_str().unwrap()]).await;
+    for extra in extras {
+        assert!(!before.contains(&format!("\n  {extra} ")), "{help}");
+        assert!(completions.contains(&format!("-a \"{extra}\"")), "{extra}");
+        assert!(pages.path().join(format!("ringfence-{extra}.1")).exists(), "{extra}");
+    }
+}

@@ -59,7 +59,7 @@ impl Cli {
     /// has a digit as its name.
     pub fn read(words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-        let mut command = allowing(Self::command(), clap::Arg::allow_negative_numbers);
+        let mut command = listing_extras_last(allowing(Self::command(), clap::Arg::allow_negative_numbers));
         if words.iter().any(is_unusual_negative) {
             // Clap accepts numbers such as `-.5` only in a mode that accepts every word with a
             // leading hyphen as a value, even a misspelled option. So first parse the line
@@ -73,6 +73,21 @@ impl Cli {
         let mut matches = command.try_get_matches_from_mut(words)?;
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
     }
+}
+
+/// Moves the extras out of the help's list of commands, into a section of their own. Clap has only
+/// one heading for subcommands, so this hides the extras, and lets clap render them separately. Man
+/// pages and completions omit hidden commands, and must not use the result.
+fn listing_extras_last(command: clap::Command) -> clap::Command {
+    let section = Extra::augment_subcommands(clap::Command::new("extras"))
+        .subcommand_help_heading("Extras")
+        .disable_help_flag(true)
+        .disable_help_subcommand(true)
+        .help_template("{all-args}")
+        .render_help();
+    let examples = command.get_after_help().cloned().unwrap_or_default();
+    let hide = |child: clap::Command| if Extra::has_subcommand(child.get_name()) { child.hide(true) } else { child };
+    command.mut_subcommands(hide).after_help(format!("{}\n{}", section.ansi(), examples.ansi()))
 }
 
 /// Whether a word is a number such as `-.5` or `-1e-3`, which clap doesn't recognize as a negative
