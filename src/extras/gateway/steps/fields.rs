@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use http::{HeaderName, HeaderValue, Method};
 use ringfence_input::{typed, values};
 use toml::Value;
@@ -30,20 +31,9 @@ pub(super) fn within(value: &Value) -> Result<Duration, String> {
 
 pub(super) fn bytes(value: &Value) -> Result<u64, String> {
     const FORMS: &str = "write a whole number of bytes above 0, or a size such as \"500kB\", \"64MiB\" or \"2GB\"";
-    let text = text(value).to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
-    let unit: u64 = match unit.trim().trim_end_matches('b') {
-        "" => 1,
-        "k" => 1_000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "ki" => 1 << 10,
-        "mi" => 1 << 20,
-        "gi" => 1 << 30,
-        _ => return Err(FORMS.to_owned()),
-    };
-    let bytes = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit));
-    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| FORMS.to_owned())
+    // `ByteSize` would read "1.000" as one byte, and an overflow as `u64::MAX`.
+    let size = Some(text(value)).filter(|text| !text.contains('.')).and_then(|text| text.parse::<ByteSize>().ok());
+    size.map(|size| size.as_u64()).filter(|bytes| (1..u64::MAX).contains(bytes)).ok_or_else(|| FORMS.to_owned())
 }
 
 pub(super) fn method(value: &Value) -> Result<Method, String> {

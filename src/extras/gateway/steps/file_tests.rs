@@ -105,6 +105,8 @@ fn mistakes_in_tables_have_their_own_line() {
         ("keep = 0", "", "line 4: `keep`"),
         ("room = 70000", "", "line 4: `room`"),
         ("keep_bytes = '1.5GB'", "", "line 4: `keep_bytes`"),
+        ("keep_bytes = '1.000'", "", "line 4: `keep_bytes`"),
+        ("keep_bytes = '99999999999GB'", "", "line 4: `keep_bytes`"),
         ("keep_for = '1 fortnight'", "", "line 4: `keep_for`"),
         ("", "id = '{results.c}'", "line 13: step `b`, `body`"),
     ] {
