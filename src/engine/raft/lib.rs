@@ -22,6 +22,7 @@
 
 mod admin;
 mod alarms;
+mod assertions;
 pub mod codec;
 mod errors;
 mod failure;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use crate::{
+    assertions::assert_in_tests,
     runtime::Runtime,
     storage::state_machine::tickets::{Fate, Issued, Verdict},
     types::{LeaderId, Proposal},
@@ -30,6 +31,12 @@ impl Node {
         let leader = LeaderId { term, node_id: self.parts.settings.id };
         let (issued, verdict) = self.tickets.issue_own(leader);
         let Places { mut placements, has_gaps, .. } = places;
+        assert_in_tests!(placements.iter().all(|it| [0, term].contains(&it.ticket.term)), "a ticket of another term");
+        assert_in_tests!(placements.is_sorted_by(|a, b| a.requests.end <= b.requests.start), "two places overlap");
+        assert_in_tests!(
+            placements.last().is_none_or(|last| last.requests.end <= proposal.entry.requests.len()),
+            "a place lies beyond its entry"
+        );
         #[cfg(madsim)]
         if has_gaps {
             ringfence_probes::hit(ringfence_probes::marks::ENTRY_WITH_GAPS);
@@ -42,7 +49,10 @@ impl Node {
         let proposals = [Proposal { placements, ..proposal }];
         let answers = self.parts.raft.client_write_many(proposals, WriteOption::expect_leader(leader)).await;
         let next_leader = match answers.map_err(|_| ProposeError::Unknown)?.next().await {
-            Some(Ok(Ok(done))) => return Ok(Proposed { index: done.log_id.index, term, replies: done.response }),
+            Some(Ok(Ok(done))) => {
+                assert_in_tests!(done.log_id.leader_id == leader, "an entry was appended in another term");
+                return Ok(Proposed { index: done.log_id.index, term, replies: done.response });
+            }
             Some(Ok(Err(ClientWriteError::ForwardToLeader(next)))) => next.leader_id,
             #[cfg(madsim)]
             Some(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) if plant!(DiscardedEntryLost) => None,

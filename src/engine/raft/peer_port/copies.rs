@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use ringfence_consensus::Ticket;
 
+use crate::assertions::assert_in_tests;
+
 /// The tickets that this member has seen in the newest term that any of them named.
 #[derive(Default)]
 pub struct Copies(Mutex<Term>);
@@ -48,6 +50,8 @@ impl Copies {
         awaited.retain(|number| *number > ticket.number || open.contains(number));
         awaited.extend(open.into_iter().filter(|number| number > newest));
         *newest = ticket.number.max(*newest);
+        assert_in_tests!(awaited.last().is_none_or(|last| last < newest), "an awaited ticket isn't an earlier one");
+        assert_in_tests!(!awaited.contains(&ticket.number), "a ticket is still awaited after its copy has arrived");
         is_first
     }
 }
