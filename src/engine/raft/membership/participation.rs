@@ -26,6 +26,7 @@ use ringfence_proto::{
 use tonic::Status;
 
 use crate::{
+    assertions::assert_in_tests,
     runtime::Runtime,
     storage::{
         disk::Disk,
@@ -311,6 +312,7 @@ impl Participation {
     /// Otherwise a member that restarts with the entry but without the flag would take part at
     /// once. The flag is durable when this returns.
     pub async fn begin_founding(&self) -> io::Result<()> {
+        assert_in_tests!(!self.is_returning, "a repaired member founds a cluster");
         self.save(true, false).await
     }
 

@@ -51,6 +51,7 @@ use super::{
 };
 use crate::{
     admin::Instant,
+    assertions::assert_in_tests,
     codec,
     handle::membership,
     network::{
@@ -110,7 +111,8 @@ impl Readmission {
                     Some(checked) = checks.next() => checked,
                     () = &mut pause => break,
                 };
-                busy.remove(&id);
+                let was_busy = busy.remove(&id);
+                assert!(was_busy, "a member had two checks at once");
                 failed.extend(attempts.map(|attempts| (id, attempts)));
             }
             #[cfg(madsim)]
@@ -228,14 +230,18 @@ impl Readmission {
         addresses: &Addresses,
         (vote, start): (Vote, u64),
     ) -> Result<u64, String> {
+        assert!(vote.committed && barrier.leader_id == vote.leader_id, "the barrier isn't this leader's");
         let snapshot = self.snapshot_with(barrier).await?;
         // Don't send a snapshot with a later leader's entries under this leader's vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
         let last = last.ok_or("another member is now the leader")?;
+        assert!(last >= barrier, "the snapshot lacks the barrier");
         // Ask again: the member may have got its former disk back, and committed the barrier.
         let status = self.awaiting(id, addresses, true).await.filter(|status| status.start == start);
         let disk = status.ok_or("the member has restarted, or doesn't answer")?.disk;
         self.parts.publish_disk(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
+        let recorded = || self.parts.admission.disks.of(id)?.since.as_ref().map(codec::log_id_from);
+        assert_in_tests!(recorded() >= Some(barrier), "the member's former disk isn't recorded as replaced");
         self.send(id, addresses, vote, snapshot, start).await?;
         Ok(last.index)
     }
