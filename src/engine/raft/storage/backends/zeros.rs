@@ -44,3 +44,43 @@ impl Zeros {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SEGMENT: u64 = 1 << 20;
+
+    /// Returns the zeros that a file of `length` bytes gets after a batch that ends at `end`.
+    fn added(zeros: &mut Zeros, length: u64, end: u64, batch_bytes: u64) -> u64 {
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(&[1], length - 1).unwrap();
+        zeros.write_ahead(&file, end - batch_bytes, batch_bytes, SEGMENT);
+        let mut last = [0];
+        file.read_exact_at(&mut last, length - 1).unwrap();
+        assert_eq!(last, [1], "sled's data is overwritten");
+        file.metadata().unwrap().len() - length
+    }
+
+    #[test]
+    fn zeros_follow_a_small_batch_within_the_last_segment() {
+        let first = |length, end, batch_bytes| added(&mut Zeros::default(), length, end, batch_bytes);
+        assert_eq!(first(50_000, 50_000, BATCH_BYTES_MAX), AHEAD_BYTES);
+        assert_eq!(first(50_000, 50_000, BATCH_BYTES_MAX + 1), 0);
+        assert_eq!(first(2 * SEGMENT + 300, 7 * SEGMENT + 100, 10), AHEAD_BYTES - 200);
+        assert_eq!(first(SEGMENT - 100, SEGMENT - 100, 10), 100);
+        assert_eq!(first(SEGMENT, SEGMENT, 10), 0, "the next segment hasn't begun");
+        assert_eq!(first(99, 100, 10), 0, "another program has shortened the file");
+    }
+
+    #[test]
+    fn zeros_are_due_again_halfway_and_in_the_next_segment() {
+        let half = AHEAD_BYTES / 2;
+        for (end, due) in [(100, 100 + half), (SEGMENT - 1, SEGMENT), (SEGMENT, SEGMENT + half)] {
+            let mut zeros = Zeros::default();
+            added(&mut zeros, end, end, 10);
+            assert_eq!(added(&mut zeros, due - 1, due - 1, 10), 0, "{end}");
+            assert_ne!(added(&mut zeros, due + 1, due, 10), 0, "{end}");
+        }
+    }
+}
