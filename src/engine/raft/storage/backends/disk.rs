@@ -92,6 +92,8 @@ struct Log {
 impl Log {
     /// Takes a durable database that is in the log's place.
     fn of(held: &Held, database: Database) -> io::Result<Self> {
+        assert!(database.is_durable(), "the marker would name a batch that isn't durable");
+        assert!(database.id.is_some(), "the log has no id");
         let marker = SyncMarker::open(&held.root, database.batch())?;
         let found = OpenFiles::of(&held.paths).and_then(|files| Ok((files, Opened::of(&held.paths, &database)?)));
         // Both were found by path.
@@ -176,6 +178,7 @@ impl DiskEngine {
         replacement::finish(&folder)?;
         let replaced = std::mem::replace(log, Log::of(&self.held, copy)?);
         assert!(log.marker.marked.number > replaced.marker.marked.number, "the copy is the log's next batch");
+        assert!(log.marker.marked.id == replaced.marker.marked.id, "the copy has another log's id");
         drop(replaced);
         self.measure(log);
         replacement::free(old).map(Ok)

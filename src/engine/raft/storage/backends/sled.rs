@@ -51,6 +51,7 @@ use super::{
     zeros::Zeros,
 };
 use crate::{
+    assertions::assert_in_tests,
     failure::is_full,
     storage::{paths::DatabasePaths, snapshots::files::sync_parent},
 };
@@ -218,6 +219,7 @@ impl Database {
     /// Creates a durable database in an empty folder, with the marks and the records from index
     /// `first` on. The copy counts as this log's next batch, so the present sync marker fits both.
     pub fn copy_to(&self, path: &Path, first: u64, segment_bytes: usize) -> io::Result<Self> {
+        assert!(self.is_durable(), "the log is copied in the middle of a batch");
         config(path, segment_bytes).open()?.flush()?;
         let mut copy = Self::open(path)?;
         copy.id = self.id;
@@ -267,6 +269,11 @@ impl Database {
             self.in_batch = false;
         }
         Ok(())
+    }
+
+    /// Whether the last batch has ended.
+    pub fn is_durable(&self) -> bool {
+        !self.in_batch
     }
 
     /// Describes the contents as the sync marker does.
@@ -404,8 +411,7 @@ impl Database {
             // unwritten pages.
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
-        #[cfg(any(debug_assertions, madsim))]
-        assert!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
+        assert_in_tests!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
         self.synced_to += written;
         spare_threads::park(|| self.db.flush_async());
         Ok(())

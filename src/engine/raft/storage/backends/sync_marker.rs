@@ -19,7 +19,10 @@ use std::{
 use ringfence_machine::folder::Folder;
 
 use super::delayed_sync::DelayedSync;
-use crate::storage::paths::{MARKER, Paths};
+use crate::{
+    assertions::assert_in_tests,
+    storage::paths::{MARKER, Paths},
+};
 
 /// The size of a stamp, which is a number followed by its checksum.
 pub const STAMP_BYTES: usize = 12;
@@ -89,6 +92,8 @@ impl SyncMarker {
     /// Also if a sync of earlier contents has failed.
     pub fn note(&mut self, marked: Marked) -> io::Result<()> {
         if self.marked != marked {
+            assert!(marked.id == self.marked.id, "the marker changes its log");
+            assert_in_tests!(marked.number > self.marked.number, "the log has changed without a later batch");
             self.file.write_all_at(marked.encode().as_flattened(), 0)?;
             self.marked = marked;
             self.delayed_sync.written()?;

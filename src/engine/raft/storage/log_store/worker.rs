@@ -22,6 +22,7 @@ use ringfence_probes::plant;
 
 use super::index::Index;
 use crate::{
+    assertions::assert_in_tests,
     failure::Failure,
     storage::{
         backends::{LogEngine, Mark, Write},
@@ -267,10 +268,16 @@ impl Worker {
         result
     }
 
+    /// The index from which a copy of the log keeps the entries.
+    fn first_kept(&self) -> u64 {
+        assert_in_tests!(self.removing.end <= self.index.lock().first, "a copy of the log would lack unpurged entries");
+        self.removing.end
+    }
+
     fn shrink(&self, room: Option<u64>) {
         let Some(room) = room else { return };
         self.stall.begun();
-        if let Err(error) = self.engine.shrink(self.removing.end, room) {
+        if let Err(error) = self.engine.shrink(self.first_kept(), room) {
             self.failure.set_by_disk("the log can't be rewritten", &error);
         }
         self.stall.ended();
@@ -278,7 +285,7 @@ impl Worker {
 
     fn rewrite(&mut self, evidence: Option<String>) -> io::Result<()> {
         self.stall.begun();
-        let rewritten = self.engine.rewrite(self.removing.end, evidence.as_deref());
+        let rewritten = self.engine.rewrite(self.first_kept(), evidence.as_deref());
         self.stall.ended();
         rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))??;
         self.index.lock().damage = None;

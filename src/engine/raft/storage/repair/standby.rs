@@ -11,11 +11,14 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::home::Stores;
-use crate::storage::{
-    backends::{Flaw, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
-    displaced::Displaced,
-    pace::Pace,
-    snapshots::files::{FileWriter, Files},
+use crate::{
+    assertions::assert_in_tests,
+    storage::{
+        backends::{Flaw, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
+        displaced::Displaced,
+        pace::Pace,
+        snapshots::files::{FileWriter, Files},
+    },
 };
 
 pub struct Standby(RwLock<Stores>);
@@ -30,6 +33,9 @@ impl Default for Standby {
 impl Standby {
     /// The member must have written nothing but its identity, which the new log must have too.
     pub fn switch_to(&self, stores: Stores) {
+        assert_in_tests!(matches!(self.bounds(), Ok(None)), "the standby disk has entries");
+        assert_in_tests!(matches!(self.mark(Mark::Vote), Ok(None)), "the standby disk has a vote");
+        assert_in_tests!(self.list().is_ok_and(|names| names.is_empty()), "the standby disk has a snapshot");
         *self.0.write() = stores;
     }
 

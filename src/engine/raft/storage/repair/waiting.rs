@@ -148,6 +148,7 @@ impl Repair {
     }
 
     pub(crate) fn move_files(&self, member_file: &MemberFile, identity: &pb::Identity) -> io::Result<()> {
+        assert!(self.is_waiting(), "the repaired files are moved aside");
         // An operator may have copied other data into the directory while the member waited.
         member_file.expect_own()?;
         let folder = folder_name(SystemTime::now(), &self.home.evidence()?.unwrap_or_default());
@@ -176,6 +177,7 @@ pub fn resume(home: &dyn Home, member_file: &MemberFile, file: &pb::MemberFile) 
 }
 
 fn finish_moving(home: &dyn Home, member_file: &MemberFile, repair: pb::Repair) -> io::Result<()> {
+    assert!(repair.step() == Step::Moving, "files move without a note in the member file");
     home.move_aside(&repair.folder)?;
     let place = home.paths().damaged().join(&repair.folder);
     member_file.note_repair(pb::Repair { step: Step::Moved.into(), ..repair })?;
