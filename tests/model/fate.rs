@@ -1,9 +1,9 @@
 //! The specification of a forwarded write's fate. docs/raft.md explains the rule.
 //!
 //! One follower sends one write, in batches with tickets. Raft is reduced to its result: one log,
-//! of which each new leader keeps any prefix that has all applied entries. Two members can lead,
-//! and each may run an earlier version that checks no tickets. A sent copy arrives at any time, or
-//! never.
+//! of which each new leader keeps any prefix that has all applied entries. Two members can lead.
+//! A ticket names no term if its sender hasn't heard the leader yet, and no leader checks such a
+//! ticket. A sent copy arrives at any time, or never.
 
 use stateright::{Model, Property};
 
@@ -21,8 +21,6 @@ pub struct Spec {
 pub struct World {
     /// The sender may repeat such a write although it may have been applied, as with a claim.
     is_repeatable: bool,
-    /// For each member that can lead, whether it checks tickets.
-    checks: [bool; 2],
     term: u8,
     leader: usize,
     log: Vec<Entry>,
@@ -43,6 +41,8 @@ struct Entry {
 struct Ticket {
     term: u8,
     leader: usize,
+    /// Whether the leader is told `term`, and so checks the ticket.
+    names_term: bool,
     /// Whether the sender relies on that leader's checks.
     is_checked: bool,
     sent: u8,
@@ -69,7 +69,9 @@ pub enum Step {
         leader: usize,
         keeps: usize,
     },
-    Send,
+    Send {
+        names_term: bool,
+    },
     Open,
     SendCopy,
     /// A member that refuses the copy says so if `is_answered`.
@@ -90,8 +92,8 @@ impl World {
         if !self.is_repeatable && applied.len() > 1 {
             return Some("a write was applied twice");
         }
-        let is_promised = self.checks == [true; 2];
-        (is_promised && !applied.is_sorted_by(|a, b| a < b)).then_some("a copy was applied after a later one")
+        let checked = applied.iter().filter(|ticket| self.tickets[**ticket].names_term);
+        (!checked.is_sorted_by(|a, b| a < b)).then_some("a copy was applied after a later one")
     }
 }
 
@@ -101,11 +103,11 @@ impl Spec {
     }
 
     fn arrive(&self, world: &mut World, number: usize, is_answered: bool) {
-        let is_closed = world.tickets[number + 1..].iter().any(|later| later.is_seen);
+        let is_closed = world.tickets[number + 1..].iter().any(|later| later.is_seen && later.names_term);
         let is_newest = number + 1 == world.tickets.len();
-        let (checks, ticket) = (world.checks[world.leader], &mut world.tickets[number]);
+        let ticket = &mut world.tickets[number];
         ticket.arrived += 1;
-        let is_other_term = checks && ticket.term != world.term && self.has(LeaderChecksTerm);
+        let is_other_term = ticket.names_term && ticket.term != world.term && self.has(LeaderChecksTerm);
         if ticket.leader != world.leader || is_other_term {
             let is_certain = ticket.sent == 1 || !self.has(OnlySoleCopyIsRefused);
             if is_answered && is_newest && is_certain && world.knows != Knowledge::Applied {
@@ -114,7 +116,7 @@ impl Spec {
             return;
         }
         let is_second = std::mem::replace(&mut ticket.is_seen, true) && self.has(LeaderAdmitsOneCopy);
-        if !(checks && (is_second || (is_closed && self.has(LeaderRefusesClosedTicket)))) {
+        if !(ticket.names_term && (is_second || (is_closed && self.has(LeaderRefusesClosedTicket)))) {
             world.log.push(Entry { term: world.term, ticket: Some(number) });
         }
     }
@@ -138,9 +140,7 @@ impl Model for Spec {
     type Action = Step;
 
     fn init_states(&self) -> Vec<World> {
-        let versions = [[true, true], [true, false], [false, true], [false, false]];
-        let kinds = versions.into_iter().flat_map(|checks| [(checks, false), (checks, true)]);
-        kinds.map(|(checks, is_repeatable)| World { checks, is_repeatable, term: 1, ..World::default() }).collect()
+        [false, true].map(|is_repeatable| World { is_repeatable, term: 1, ..World::default() }).into()
     }
 
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
@@ -148,7 +148,9 @@ impl Model for Spec {
             steps.extend([0, 1].map(|leader| Step::Elect { leader, keeps }));
         }
         let may_send = world.knows == Knowledge::Lost || (world.is_repeatable && world.knows != Knowledge::Applied);
-        steps.extend((may_send && world.tickets.len() < TICKETS).then_some(Step::Send));
+        if may_send && world.tickets.len() < TICKETS {
+            steps.extend([true, false].map(|names_term| Step::Send { names_term }));
+        }
         steps.extend((world.knows == Knowledge::NotOpenYet).then_some(Step::Open));
         if let Some(newest) = world.tickets.last().filter(|_| world.knows == Knowledge::Undecided) {
             steps.extend((newest.is_checked && newest.sent < COPIES).then_some(Step::SendCopy));
@@ -172,10 +174,10 @@ impl Model for Spec {
                 next.log.push(Entry { term: next.term, ticket: None });
                 next.tickets.iter_mut().for_each(|ticket| ticket.is_seen = false);
             }
-            Step::Send => {
-                let is_checked = world.checks[world.leader] || !self.has(LeaderShowsThatItChecks);
+            Step::Send { names_term } => {
+                let is_checked = names_term || !self.has(OnlyTicketWithTermIsChecked);
                 let (term, leader) = (world.term, world.leader);
-                next.tickets.push(Ticket { term, leader, is_checked, sent: 1, ..Ticket::default() });
+                next.tickets.push(Ticket { term, leader, names_term, is_checked, sent: 1, ..Ticket::default() });
                 next.knows = if self.has(TicketOpensFirst) { Knowledge::Undecided } else { Knowledge::NotOpenYet };
             }
             Step::Open => next.knows = Knowledge::Undecided,

@@ -59,8 +59,8 @@ guards! {
     SnapshotLeavesDoubt,
     /// Nor if an entry of the ticket's leader came without its placements.
     MissingPlacementsLeaveDoubt,
-    /// It relies on a leader's checks only if that leader's messages announce them.
-    LeaderShowsThatItChecks,
+    /// It relies on a leader's checks only for a ticket that names a term.
+    OnlyTicketWithTermIsChecked,
     /// It believes a refusal only if it has sent no other copy.
     OnlySoleCopyIsRefused,
     /// A leader appends a batch only in its ticket's term.
