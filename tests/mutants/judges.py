@@ -63,8 +63,8 @@ def tried(name: str, command: list[str]) -> Judge:
 
 def unit_tests(subject: Subject, programs: Path) -> list[Judge]:
     return [
-        tried(f"{prefix}*", [str(programs / crate.replace("-", "_")), prefix])
-        for crate, prefixes in subject.unit_tests.items()
+        tried(f"{prefix}*", [str(programs / program.replace("-", "_")), prefix])
+        for program, prefixes in subject.unit_tests.items()
         for prefix in prefixes
     ]
 

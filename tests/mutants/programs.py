@@ -34,7 +34,7 @@ class Build:
 
 UNIT_TESTS = Build(
     "unit-tests",
-    f"test --no-run --lib {SAME_FEATURES} -p {' -p '.join(CRATES)}",
+    f"test --no-run --lib --test scripts {SAME_FEATURES} -p {' -p '.join(CRATES)}",
     {},
     SOURCES,
 )

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+CRATES = ["ringfence-core", "ringfence-raft", "ringfence-service"]
+CORE = "src/engine/core"
 RAFT = "src/engine/raft"
+SERVICE = "src/engine/service"
 
 
 @dataclass(frozen=True)
 class Subject:
     # Each file, with a regular expression for the functions that belong to the subject.
     files: dict[str, str]
-    # For each crate, the beginnings of its unit tests' names. The quickest come first.
+    # For each test program, the beginnings of its tests' names. The quickest come first.
     unit_tests: dict[str, list[str]]
     scenarios: list[str]
     # For each profile, the number of seeds. They count from 1.
@@ -24,7 +27,7 @@ FATES = Subject(
         f"{RAFT}/node/writes.rs": "",
         f"{RAFT}/peer_port/copies.rs": "",
         f"{RAFT}/storage/state_machine/tickets.rs": "",
-        "src/engine/service/proposer/batch.rs": "",
+        f"{SERVICE}/proposer/batch.rs": "",
     },
     unit_tests={
         "ringfence-raft": [
@@ -85,5 +88,97 @@ STARTS_AND_REPAIRS = Subject(
     seeds={"damage": 4, "mishaps": 2},
 )
 
-SUBJECTS = [FATES, STARTS_AND_REPAIRS]
-CRATES = sorted({crate for subject in SUBJECTS for crate in subject.unit_tests})
+LOG_REPLACEMENT = Subject(
+    files={
+        f"{RAFT}/storage/backends/candidate.rs": "",
+        f"{RAFT}/storage/backends/disk.rs": (
+            "::(of|measure|remove_tail|replace|expect_own|copy|keep_as_evidence|shrink|is_in_place"
+            "|expect_own_files|rewrite)$"
+        ),
+        f"{RAFT}/storage/backends/layout.rs": "^(current|names|database_names|OpenFiles::.*)$",
+        f"{RAFT}/storage/backends/recovery.rs": "^(in_copy|expect_sound|in_place|create|recover)$",
+        f"{RAFT}/storage/backends/replacement.rs": "",
+        f"{RAFT}/storage/backends/sync_marker.rs": "(is_foreign_to|write_durably)$",
+        f"{RAFT}/storage/evidence.rs": "",
+        f"{RAFT}/storage/held.rs": "",
+        f"{RAFT}/storage/log_store/worker.rs": "::(finish|verify|withhold|first_kept|rewrite)$",
+        f"{RAFT}/storage/paths.rs": "(is_of_database|is_half_swapped|::file)$",
+    },
+    unit_tests={
+        "ringfence-raft": [
+            "storage::held::",
+            "storage::log_store::worker::",
+            "storage::repair::",
+            "storage::backends::disk::tests::replacement::",
+            "storage::backends::disk::tests::shrinking_",
+            "storage::backends::disk::tests::a_",
+            "tests::damage::a_",
+        ]
+    },
+    # The simulated disk runs hardly any of this code.
+    scenarios=[],
+    seeds={},
+)
+
+ZEROS = Subject(
+    files={f"{RAFT}/storage/backends/zeros.rs": ""},
+    unit_tests={"ringfence-raft": ["storage::backends::zeros::"]},
+    scenarios=[],
+    seeds={},
+)
+
+READMISSION = Subject(
+    files={f"{RAFT}/membership/readmission.rs": ""},
+    unit_tests={"ringfence-raft": ["tests::catching_up::a_readmitted_"]},
+    scenarios=["former-disk", "damaged-pair", "damaged-without-room", "restore-everywhere"],
+    seeds={"lost-disk": 4},
+)
+
+RESTORED_MEMBERS = Subject(
+    files={
+        f"{RAFT}/membership/restored/choice.rs": "^(has_state|next)$",
+        f"{RAFT}/membership/restored/meeting.rs": "::(standing|ask_all|found_or_wait|decide)$",
+    },
+    unit_tests={"ringfence-raft": ["membership::restored::"]},
+    scenarios=["restore-everywhere", "restore-behind-partition"],
+    seeds={},
+)
+
+ACCESS_RULES = Subject(
+    files={
+        f"{CORE}/access/change.rs": "(changed|change_access|locks_out)$",
+        f"{CORE}/access/revocations.rs": "",
+        f"{CORE}/access/sessions.rs": "MayClose|::(admit_.*|outlasts_change|may_end_holdings)$",
+    },
+    unit_tests={"scripts": ["every_script_"], "ringfence-service": ["access::authorization::"]},
+    scenarios=[],
+    seeds={},
+)
+
+AUTHORIZATION = Subject(
+    files={
+        f"{SERVICE}/access/audit/claims.rs": "^(remark|names)$",
+        f"{SERVICE}/access/audit/requests.rs": "(record_backup|^by)$",
+        f"{SERVICE}/access/authorization/lasting.rs": "",
+        f"{SERVICE}/access/authorization/mod.rs": "^(allow|caller)$",
+        f"{SERVICE}/access/authorization/needs.rs": "(past_acls|is_met|_tree|tree_keys|_needs?)$",
+        f"{SERVICE}/access/authorization/principal.rs": (
+            "(::(at|alias|author.*|address|check.*|has_expired|cached_grants)|has_tree)$"
+        ),
+        f"{SERVICE}/access/authorization/writer.rs": "",
+    },
+    unit_tests={"ringfence-service": ["access::authorization::", "access::audit::"]},
+    scenarios=[],
+    seeds={},
+)
+
+SUBJECTS = [
+    FATES,
+    STARTS_AND_REPAIRS,
+    LOG_REPLACEMENT,
+    ZEROS,
+    READMISSION,
+    RESTORED_MEMBERS,
+    ACCESS_RULES,
+    AUTHORIZATION,
+]
