@@ -45,7 +45,7 @@ SIMULATION = Build(
         "RUSTFLAGS": os.environ["SIMULATED_FLAGS"],
         "CARGO_TARGET_DIR": os.environ["SIMULATED_TARGET"],
     },
-    [*SOURCES, "src/protocols", "src/sdk", "src/server", "simulation"],
+    [*SOURCES, "src/protocols", "src/sdk", "src/extras/patterns", "src/server", "simulation"],
 )
 
 
