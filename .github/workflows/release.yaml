@@ -1,4 +1,4 @@
-# Builds all packages for a tag such as v0.8.0, and attaches them to a draft release. It publishes
+# Builds all packages for a tag such as v0.9.0, and attaches them to a draft release. It publishes
 # to no registry.
 name: release
 

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: ringfence
 description: A coordination service with fenced locks, elections, watches and configuration
-version: 0.8.0
-appVersion: 0.8.0
+version: 0.9.0
+appVersion: 0.9.0
 kubeVersion: ">=1.25.0-0"

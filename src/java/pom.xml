@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>ringfence</groupId>
   <artifactId>ringfence-client</artifactId>
-  <version>0.8.0</version>
+  <version>0.9.0</version>
   <name>Ringfence client</name>
   <description>Fenced locks, leader latches, watches and keys.</description>
   <licenses>
