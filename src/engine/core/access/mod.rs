@@ -17,6 +17,8 @@ mod queries;
 mod revocations;
 mod rules;
 mod sessions;
+#[cfg(test)]
+mod tests;
 
 pub use grants::{Grants, GrantsOf, InForce, InForceAnswer};
 pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, PasswordsOf, UserNamed};
