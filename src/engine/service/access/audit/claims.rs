@@ -231,3 +231,42 @@ fn names(hold: &Hold<&[u8]>) -> (&'static str, &'static str) {
 fn grant(name: &Bytes, key: &Bytes, session: SessionId, token: Token) -> Grant {
     Grant { name: name.clone(), key: key.clone(), session, token }
 }
+
+#[cfg(test)]
+mod tests {
+    use ringfence_proto::v1::job_outcome::Outcome;
+
+    use super::*;
+
+    #[test]
+    fn a_remark_gives_the_outcome_or_else_the_holders_cause() {
+        for (outcome, ending, reason, expected) in [
+            (Some(Outcome::ExitCode(3)), Ending::Released, "", Some("exit code 3")),
+            (Some(Outcome::Signal(9)), Ending::Released, "", Some("signal 9")),
+            (Some(Outcome::Succeeded(true)), Ending::Released, "", Some("succeeded")),
+            (Some(Outcome::Succeeded(false)), Ending::Released, "", Some("failed")),
+            (None, Ending::GaveUp, "unreachable", Some("unreachable")),
+            (None, Ending::Forced, "it hangs", None),
+            (None, Ending::Released, "", None),
+        ] {
+            let hold = Hold {
+                name: &b"job"[..],
+                owner: b"",
+                user: b"",
+                by: b"",
+                reason: reason.as_bytes(),
+                value: b"",
+                session: SessionId(1),
+                token: 1,
+                ttl_ms: 1000,
+                claimed_wall_ms: 1,
+                granted_wall_ms: Some(1),
+                ended_wall_ms: 2,
+                revision: 2,
+                ending,
+                outcome: outcome.map(Into::into),
+            };
+            assert_eq!(remark(&hold).as_deref(), expected);
+        }
+    }
+}

@@ -7,7 +7,7 @@ use ringfence_core::{
 };
 use ringfence_replica::Replica;
 
-use super::{AuditLog, Claims, Event, Trail, queue::Batch};
+use super::{Audit, AuditLog, Claims, Event, Trail, queue::Batch};
 use crate::{
     ServiceError,
     access::authorization::Principal,
@@ -154,6 +154,27 @@ async fn changes_and_refusals_are_recorded_with_caller_and_trace() {
     let recorded: Vec<_> = events.iter().map(|event| (event.event, event.what.as_deref().unwrap())).collect();
     let refused = "alice may not administer the cluster";
     assert_eq!(recorded, [("user.put", "with a password; roles: "), ("refused", refused)]);
+}
+
+#[test]
+fn a_backup_is_recorded_with_its_caller_and_time() {
+    let (trail, address) = (Trail::default(), Some([192, 0, 2, 1].into()));
+    let operator = Principal::of_the_machine().at(address);
+    Audit(Some(trail.clone())).record_backup(&operator, "backup.began", "native", 7, true);
+    let event = trail.queue().next_now().unwrap().events.remove(0);
+    assert_ne!(event.wall_ms, 0);
+    let expected = Event {
+        wall_ms: event.wall_ms,
+        event: "backup.began",
+        principal: Some(String::new()),
+        address,
+        machine: true,
+        revision: Some(7),
+        what: Some("native".to_owned()),
+        why: Some("stale"),
+        ..Event::default()
+    };
+    assert_eq!(event, expected);
 }
 
 fn lines(path: &std::path::Path) -> Vec<serde_json::Value> {

@@ -12,12 +12,16 @@
 //!
 //! In a cluster that never had rules, all of this costs one atomic load.
 
+#[cfg(test)]
+mod caller_tests;
 mod expired;
 mod lasting;
 mod leases;
 #[cfg(test)]
 mod leases_tests;
 mod needs;
+#[cfg(test)]
+mod needs_tests;
 pub(super) mod principal;
 #[cfg(test)]
 mod tests;
