@@ -11,7 +11,7 @@ pub(crate) mod fixtures;
 mod free_space;
 mod golden;
 mod golden_levels;
-mod harness;
+pub(crate) mod harness;
 mod instances;
 mod late_snapshot;
 mod leader_transfer;

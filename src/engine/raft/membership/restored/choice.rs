@@ -45,6 +45,11 @@ pub fn has_state(standing: &Standing) -> bool {
     matches!(stage(standing), Stage::Restored | Stage::TakesPart)
 }
 
+/// Whether a cluster's voters are most of the listed members, which are this one and the `others`.
+pub fn has_most(voters: usize, others: usize) -> bool {
+    2 * voters > 1 + others
+}
+
 /// The result of one round of calls to the other listed members.
 pub struct Round {
     pub answers: usize,
@@ -105,6 +110,18 @@ mod tests {
 
     fn standing(stage: Stage, backup: u64) -> Standing {
         Standing { stage: stage.into(), origin: (backup != 0).then(|| origin(backup)), ..Standing::default() }
+    }
+
+    #[test]
+    fn only_a_restored_or_serving_member_has_state() {
+        let stages = [Stage::Blank, Stage::Restored, Stage::TakesPart];
+        assert_eq!(stages.map(|stage| has_state(&standing(stage, 7))), [false, true, true]);
+    }
+
+    #[test]
+    fn half_of_the_listed_members_are_not_most() {
+        let fewest_voters = |others| (0..=5).find(|voters| has_most(*voters, others));
+        assert_eq!([0, 1, 2, 3, 4].map(fewest_voters), [1, 2, 2, 3, 3].map(Some));
     }
 
     #[test]

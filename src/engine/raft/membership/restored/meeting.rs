@@ -114,7 +114,7 @@ impl Meeting {
             stage => (stage, participation.origin()),
         };
         let voters = self.parts.administrator.voters().len();
-        let has_most = 2 * voters > 1 + self.others().len();
+        let has_most = choice::has_most(voters, self.others().len());
         Standing { stage: stage.into(), origin, voters: voters as u64, has_most, has_met }
     }
 
@@ -221,3 +221,7 @@ fn source(standing: &Standing) -> String {
     let origin = standing.origin.as_ref();
     origin.map_or_else(|| "names no backup".to_owned(), |origin| format!("comes from {}", origin.name))
 }
+
+#[cfg(test)]
+#[path = "meeting_tests.rs"]
+mod tests;
