@@ -97,3 +97,13 @@ impl Parts {
 fn keeps_files(why: Refusal) -> String {
     format!("the member keeps its damaged files, because {why}")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_is_told_why_the_files_stay() {
+        assert!(keeps_files(Refusal::NoRoom).ends_with(&Refusal::NoRoom.to_string()));
+    }
+}

@@ -73,3 +73,34 @@ fn copy(mut original: File, to: &Folder, name: &str) -> io::Result<()> {
     copy.sync_all()?;
     to.sync()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fixtures::scratch;
+
+    #[test]
+    fn a_failed_move_within_a_volume_is_an_error() {
+        let directory = scratch();
+        let from = Folder::open(directory.path()).unwrap();
+        let to = from.make_folder("evidence").unwrap();
+        std::fs::write(directory.path().join("db"), "the only copy").unwrap();
+        from.remove_all("evidence").unwrap();
+        keep_file(&from, &to, "db").unwrap_err();
+        assert!(from.has("db").unwrap());
+    }
+
+    #[test]
+    fn a_file_is_copied_only_if_it_leaves_most_space_free() {
+        let directory = scratch();
+        let to = Folder::open(directory.path()).unwrap();
+        // The file is sparse, and this handle can't read it, so no mistake fills the disk.
+        let large = to.create("large").unwrap();
+        large.set_len(to.free_bytes().unwrap() / 2).unwrap();
+        let unreadable = File::options().write(true).open(directory.path().join("large")).unwrap();
+        assert_eq!(copy(unreadable, &to, "copy").unwrap_err().kind(), ErrorKind::StorageFull);
+        std::fs::write(directory.path().join("small"), "evidence").unwrap();
+        copy(to.read("small").unwrap(), &to, "copy").unwrap();
+        assert_eq!(std::fs::read(directory.path().join("copy")).unwrap(), b"evidence");
+    }
+}

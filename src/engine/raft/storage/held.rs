@@ -140,7 +140,7 @@ impl Part {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
 
     use super::*;
     use crate::tests::fixtures::scratch;
@@ -159,6 +159,34 @@ mod tests {
             assert!(held.make_log().is_err() && held.make_snapshots().is_err());
             assert_eq!(fs::read_dir(path).unwrap().count(), 0);
         }
+    }
+
+    /// A link to itself fails each look-up, as a path on a failed disk does.
+    #[test]
+    fn a_path_that_cant_be_examined_counts_as_unchanged_but_a_missing_one_doesnt() {
+        let home = scratch();
+        let path = home.path().join("data");
+        fs::create_dir(&path).unwrap();
+        let held = Held::open(&path).unwrap();
+        held.make_log().unwrap();
+        fs::rename(&path, home.path().join("moved")).unwrap();
+        held.expect_in_place().unwrap_err();
+        symlink(&path, &path).unwrap();
+        held.expect_in_place().unwrap();
+    }
+
+    #[test]
+    fn the_folders_with_values_are_closed_to_others() {
+        let directory = scratch();
+        let folders = [LOG, SNAPSHOTS, EVIDENCE].map(|name| directory.path().join(name));
+        for folder in &folders {
+            fs::create_dir(folder).unwrap();
+            fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let held = Held::open(directory.path()).unwrap();
+        held.close_to_others();
+        assert_eq!(folders.map(|folder| fs::metadata(folder).unwrap().permissions().mode() & 0o007), [0; 3]);
+        assert!(held.log().is_some() && held.snapshots().is_some());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     DataPlace, NodeSettings, StartError,
     storage::disk::{self, Disk},
-    types::{LeaderId, LogEntry, LogId, Payload},
+    types::{Addresses, LeaderId, LogEntry, LogId, Membership, Payload, StoredMembership},
 };
 
 pub const CLUSTER: u64 = 0xc1;
@@ -24,11 +24,17 @@ pub fn blank(log_id: LogId) -> LogEntry {
 }
 
 pub fn open_disk(id: u64, data: DataPlace) -> Result<Disk, StartError> {
-    disk::open(
-        &NodeSettings::new(CLUSTER, id, ([127, 0, 0, 1], 0).into(), data),
-        Default::default(),
-        &Default::default(),
-    )
+    disk::open(&settings(id, data), Default::default(), &Default::default())
+}
+
+pub fn settings(id: u64, data: DataPlace) -> NodeSettings {
+    NodeSettings::new(CLUSTER, id, ([127, 0, 0, 1], 0).into(), data)
+}
+
+/// The voters 1, 2 and 3, as this entry has listed them.
+pub fn voters_since(entry: LogId) -> StoredMembership {
+    let nodes = BTreeMap::from([1, 2, 3].map(|id| (id, Addresses::default())));
+    StoredMembership::new(Some(entry), Membership::new(vec![[1, 2, 3].into()], nodes).unwrap())
 }
 
 /// Creates a temporary directory, in memory if possible. It suits tests that cut no power, where

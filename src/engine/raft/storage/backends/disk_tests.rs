@@ -294,6 +294,8 @@ fn shrinking_frees_the_purged_records_and_a_start_finishes_an_older_swap() {
     let kept = &all[all.len() - 2..];
     engine.shrink(next - 2, 1 << 20).unwrap();
     assert!(records(&engine) == all, "there is no room for the copy");
+    engine.shrink(next - 10, u64::MAX).unwrap();
+    assert!(records(&engine) == all, "the copy might not halve the file");
     engine.shrink(next - 2, u64::MAX).unwrap();
     assert!(engine.disk_bytes() <= 4 << 20 && records(&engine) == kept, "{}", engine.disk_bytes());
     assert_eq!(engine.verify(), Ok(()));

@@ -224,6 +224,12 @@ mod tests {
     }
 
     #[test]
+    fn files_are_of_another_instance_only_if_both_are_known() {
+        let fits = |(found, own)| expect_one_instance(found, own, PathBuf::new()).is_ok();
+        assert_eq!([(7, 7), (0, 7), (7, 0), (7, 8)].map(fits), [true, true, true, false]);
+    }
+
+    #[test]
     fn damage_is_what_two_readings_agree_on() {
         let judge = |readings: &[Result<(), u8>]| {
             let mut readings = readings.iter().copied();

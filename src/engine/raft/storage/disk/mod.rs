@@ -228,3 +228,6 @@ pub(crate) fn expect_link_targets(paths: &Paths) -> Result<(), StartError> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -312,7 +312,7 @@ mod tests {
     use crate::{
         MemoryDisk,
         storage::{
-            backends::disk::DiskEngine,
+            backends::{Flaw, ReadLog as _, disk::DiskEngine},
             log_store::queue::{Queue, run},
         },
         tests::fixtures::scratch,
@@ -360,6 +360,42 @@ mod tests {
         submit(&rewrite).try_recv().unwrap().unwrap();
         voted.try_recv().unwrap().unwrap();
         submit(&vote).try_recv().unwrap().unwrap();
+    }
+
+    /// Returns the answer that a vote gets at once, if any.
+    fn answer_to_vote(worker: &mut Worker) -> Option<io::Result<()>> {
+        let (done, mut outcome) = tokio::sync::oneshot::channel();
+        let write = Some(Write::Mark { mark: Mark::Vote, value: "vote".into() });
+        run(worker, Some(Job::Write { write, done }), std::iter::empty());
+        outcome.try_recv().ok()
+    }
+
+    #[test]
+    fn a_worker_withholds_only_successes_and_only_if_it_is_told_to_after_damage() {
+        let (disk, index) = (MemoryDisk::new(), Arc::new(Mutex::new(Index::default())));
+        let mut worker = Worker::new(Arc::new(disk.open()), Arc::default(), Arc::default(), index.clone());
+        run(&mut worker, Some(Job::Withhold), std::iter::empty());
+        assert!(matches!(answer_to_vote(&mut worker), Some(Ok(()))), "no rewrite would end the wait");
+        index.lock().note_damage(Flaw::new("log/db".as_ref(), "it is damaged"));
+        assert!(matches!(answer_to_vote(&mut worker), Some(Ok(()))), "the file is still in place");
+        run(&mut worker, Some(Job::Withhold), std::iter::empty());
+        assert!(answer_to_vote(&mut worker).is_none());
+        disk.crash();
+        assert!(matches!(answer_to_vote(&mut worker), Some(Err(_))));
+    }
+
+    #[test]
+    fn a_rewrite_leaves_the_purged_entries_behind() {
+        let directory = scratch();
+        let engine = Arc::new(DiskEngine::open(&directory.path().join("log")).unwrap());
+        engine.write(&Vec::from_iter((0..100).map(|index| Write::Append { index, record: "entry".into() }))).unwrap();
+        let mut worker = Worker::new(engine.clone(), Arc::default(), Arc::default(), Arc::default());
+        worker.index.lock().first = 99;
+        let done = || tokio::sync::oneshot::channel().0;
+        let purge =
+            Job::Purge { upto: 98, mark: Write::Mark { mark: Mark::Purged, value: Bytes::new() }, done: done() };
+        run(&mut worker, Some(purge), [Job::Rewrite { evidence: None, done: done() }].into_iter());
+        assert_eq!(engine.bounds().unwrap(), Some((99, 99)));
     }
 
     #[test]

@@ -49,6 +49,8 @@ fn the_files_move_beside_their_note_and_overwrite_nothing() {
     fs::write(home.paths.snapshots().join("kept.snapshot"), "").unwrap();
     assert_eq!(home.remains(&[]).unwrap(), (vec!["kept.snapshot".to_owned()], Vec::new()));
     fs::write(home.paths.marker(), "old").unwrap();
+    home.make_log().unwrap().create_folder(READY).unwrap();
+    fs::write(home.paths.log().db(), "").unwrap();
     assert_eq!(home.evidence().unwrap(), None);
 
     home.begin_evidence("first", "a bit has flipped").unwrap();
@@ -57,6 +59,8 @@ fn the_files_move_beside_their_note_and_overwrite_nothing() {
     let place = Paths::new(&home.paths.damaged().join("first"));
     assert_eq!(fs::read_to_string(place.directory.join(NOTE)).unwrap(), "a bit has flipped\n");
     assert!(place.snapshots().join("kept.snapshot").exists() && home.snapshots().unwrap().names().unwrap().is_empty());
+
+    assert!(place.log().db().exists() && home.log().unwrap().names().unwrap().is_empty());
 
     fs::write(home.paths.marker(), "new").unwrap();
     home.move_aside("first").unwrap_err();

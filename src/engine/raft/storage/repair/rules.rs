@@ -141,6 +141,13 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_has_met_a_rollback_never_waits_again() {
+        let repair = pb::Repair { step: Step::Refused.into(), ..pb::Repair::default() };
+        let file = pb::MemberFile { repair: Some(repair), ..file() };
+        assert_eq!(at_start(&file, &[], 0), Err(Refusal::LeaderLacksCommit));
+    }
+
+    #[test]
     fn a_second_repair_needs_a_day_or_an_operator() {
         let repair = pb::Repair { folder: "first".to_owned(), wall_ms: 5 * DAY_MS, ..pb::Repair::default() };
         let file = pb::MemberFile { repair: Some(repair), ..file() };

@@ -3,7 +3,7 @@ use tokio::time::advance;
 use super::*;
 use crate::{
     storage::held::Held,
-    tests::fixtures::{log_id, scratch},
+    tests::fixtures::{log_id, scratch, voters_since},
 };
 
 fn waiting(directory: &std::path::Path) -> Repair {
@@ -55,4 +55,48 @@ fn a_resumed_repair_notes_that_its_files_have_moved() {
     let file = pb::MemberFile { instance: 7, repair: Some(repair), ..Default::default() };
     assert!(resume(&*home, &MemberFile::new(home.clone(), &Ok(Some(file.clone()))), &file).unwrap());
     assert_eq!(member_file::step(&member_file::read(&*home).unwrap().unwrap()), Step::Moved);
+}
+
+/// A snapshot of the cluster's present members that ends with this entry.
+fn snapshot_up_to(last: LogId) -> SnapshotMeta {
+    SnapshotMeta { last_log_id: Some(last), last_membership: voters_since(log_id(2, 50)) }
+}
+
+fn with_member_file(directory: &std::path::Path) -> (Repair, MemberFile) {
+    let repair = Repair { committed: Some(log_id(4, 100)), ..waiting(directory) };
+    let file = MemberFile::new(repair.home.clone(), &Ok(None));
+    file.accept(&pb::Identity { instance: 7, ..Default::default() });
+    (repair, file)
+}
+
+fn stored_step(repair: &Repair) -> Step {
+    member_file::step(&member_file::read(&*repair.home).unwrap().unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_lacks_a_commit_ends_the_repair_for_good() {
+    let directory = scratch();
+    let (repair, file) = with_member_file(directory.path());
+    for last in [100, 200] {
+        let replaced = repair.replace_files(&snapshot_up_to(log_id(4, last)), true, &file, &pb::Identity::default());
+        assert_eq!(replaced.unwrap(), Err(Refusal::LeaderLacksCommit));
+        repair.heard_of_barrier();
+        assert!(repair.has_failed().is_some());
+        assert_eq!(stored_step(&repair), Step::Refused);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_files_move_once_when_a_snapshot_fits() {
+    let directory = scratch();
+    let (repair, file) = with_member_file(directory.path());
+    let sent = snapshot_up_to(log_id(4, 101));
+    let replace = |has_room| repair.replace_files(&sent, has_room, &file, &pb::Identity::default()).unwrap();
+    assert_eq!(replace(false), Err(Refusal::NoRoom));
+    assert!(repair.is_waiting() && repair.has_failed().is_none());
+    for _ in 0..2 {
+        assert_eq!(replace(true), Ok(()));
+        assert!(!repair.is_waiting() && stored_step(&repair) == Step::Moved);
+        assert_eq!(repair.home.evidence().unwrap().unwrap().len(), 1);
+    }
 }
