@@ -36,7 +36,7 @@ FATES = Subject(
             "storage::state_machine::tickets::",
             "tests::cluster::a_leader_refuses_an_entry",
         ],
-        "ringfence-service": ["proposer::tests::", "proposer::patience_tests::"],
+        "ringfence-service": ["proposer::batch::", "proposer::tests::", "proposer::patience_tests::"],
     },
     scenarios=[
         "late-batch",
@@ -67,6 +67,7 @@ STARTS_AND_REPAIRS = Subject(
     },
     unit_tests={
         "ringfence-raft": [
+            "membership::repaired::",
             "storage::disk::",
             "storage::repair::",
             "tests::startup::",
@@ -84,6 +85,8 @@ STARTS_AND_REPAIRS = Subject(
         "damaged-beside-former-members",
         "damaged-beside-rollback",
         "damaged-everywhere",
+        "damaged-pair",
+        "damaged-without-room",
     ],
     seeds={"damage": 4, "mishaps": 2},
 )
@@ -106,6 +109,7 @@ LOG_REPLACEMENT = Subject(
     },
     unit_tests={
         "ringfence-raft": [
+            "storage::evidence::",
             "storage::held::",
             "storage::log_store::worker::",
             "storage::repair::",
@@ -136,11 +140,11 @@ READMISSION = Subject(
 
 RESTORED_MEMBERS = Subject(
     files={
-        f"{RAFT}/membership/restored/choice.rs": "^(has_state|next)$",
+        f"{RAFT}/membership/restored/choice.rs": "^(has_state|has_most|next)$",
         f"{RAFT}/membership/restored/meeting.rs": "::(standing|ask_all|found_or_wait|decide)$",
     },
     unit_tests={"ringfence-raft": ["membership::restored::"]},
-    scenarios=["restore-everywhere", "restore-behind-partition"],
+    scenarios=["restore", "restore-everywhere", "restore-behind-partition"],
     seeds={},
 )
 
@@ -150,7 +154,11 @@ ACCESS_RULES = Subject(
         f"{CORE}/access/revocations.rs": "",
         f"{CORE}/access/sessions.rs": "MayClose|::(admit_.*|outlasts_change|may_end_holdings)$",
     },
-    unit_tests={"scripts": ["every_script_"], "ringfence-service": ["access::authorization::"]},
+    unit_tests={
+        "ringfence-core": ["access::"],
+        "ringfence-service": ["access::authorization::"],
+        "scripts": ["every_script_"],
+    },
     scenarios=[],
     seeds={},
 )
