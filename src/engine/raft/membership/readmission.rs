@@ -86,6 +86,21 @@ struct Attempts {
     not_before: Instant,
 }
 
+impl Attempts {
+    fn is_due(&self, now: Instant) -> bool {
+        now >= self.not_before
+    }
+
+    /// Schedules the next attempt. `is_refused` says whether the member has refused the offer.
+    fn after_failure(self, is_refused: bool, now: Instant) -> Self {
+        // A barrier that didn't commit is cheap to retry, and the cluster may need this member
+        // urgently.
+        let backs_off = is_refused || self.barrier.is_some();
+        let pause = if backs_off { (self.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
+        Self { pause, not_before: now + pause, ..self }
+    }
+}
+
 /// The leader's task that readmits members with empty disks.
 pub struct Readmission {
     pub parts: Arc<Parts>,
@@ -184,7 +199,7 @@ impl Readmission {
             tracing::info!(member = id, "the member doesn't take part yet; it is sent a snapshot first");
             Attempts { of: (vote, start), barrier: None, pause: POLL_EVERY, not_before: Instant::now() }
         });
-        if Instant::now() < attempts.not_before {
+        if !attempts.is_due(Instant::now()) {
             return Some(attempts);
         }
         let is_refused = !refusal.is_empty();
@@ -196,12 +211,9 @@ impl Readmission {
                 None
             }
             Err(why) => {
-                // A barrier that didn't commit is cheap to retry, and the cluster may need this
-                // member urgently.
-                let backs_off = is_refused || attempts.barrier.is_some();
-                let pause = if backs_off { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
-                tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
-                Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
+                let attempts = attempts.after_failure(is_refused, Instant::now());
+                tracing::warn!(member = id, why, next_try_in = ?attempts.pause, "the member can't be readmitted yet");
+                Some(attempts)
             }
         }
     }
@@ -317,3 +329,7 @@ impl Readmission {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "readmission_tests.rs"]
+mod tests;

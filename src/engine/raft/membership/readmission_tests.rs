@@ -1,0 +1,74 @@
+//! Tests who readmits whom, and how often.
+
+use std::time::SystemTime;
+
+use super::*;
+use crate::tests::{
+    fixtures::log_id,
+    harness::{PATIENCE, Plan, Running, until},
+};
+
+fn readmission(running: &Running) -> Readmission {
+    Readmission { parts: running.node.parts(), replica: running.replica.clone() }
+}
+
+#[test]
+fn only_a_refusal_or_a_failure_after_the_barrier_lengthens_the_pause() {
+    let (now, second) = (Instant::now(), Duration::from_secs(1));
+    for (barrier, is_refused, before, after) in [
+        (None, false, second, POLL_EVERY),
+        (None, true, second, 2 * second),
+        (Some(log_id(1, 7)), false, second, 2 * second),
+        (Some(log_id(1, 7)), false, PAUSE_MAX, PAUSE_MAX),
+    ] {
+        let attempts = Attempts { of: (Vote::new(1, 1), 1), barrier, pause: before, not_before: now };
+        let next = attempts.after_failure(is_refused, now);
+        assert_eq!((next.barrier, next.pause), (barrier, after));
+        assert!(!next.is_due(now + after / 2) && next.is_due(now + after));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quarantined_leader_readmits_nobody() {
+    let leads = Plan::in_memory(1).start_settled().await.remove(0);
+    let readmission = readmission(&leads);
+    until("it leads", || readmission.leading_vote().is_some()).await;
+    readmission.parts.participation.quarantine(SystemTime::now()).await.unwrap();
+    assert_eq!(readmission.leading_vote(), None);
+    leads.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_acknowledges_is_not_polled() {
+    let nodes = Plan::in_memory(2).start_settled().await;
+    until("the leader hears all", || nodes.iter().any(|running| readmission(running).silent().is_empty())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_is_readmitted_after_its_pause_with_the_records_of_all_disks() {
+    let plan = Plan::in_memory(2);
+    let leads = plan.start_founders(1).await.remove(0);
+    // The leader doesn't list this member, so only this test readmits it.
+    let empty = plan.start(2).await;
+    let (readmission, parts) = (readmission(&leads), empty.node.parts());
+    until("it leads", || readmission.leading_vote().is_some()).await;
+    let vote = readmission.leading_vote().unwrap();
+    let record = DiskRecord { node: 3, disk: 7, since: Some(codec::log_id_to(&log_id(1, 1))) };
+    readmission.parts.admission.disks.merge(&[record]);
+    let addresses = Addresses { peer: plan.member(2).peer_address, ..Addresses::default() };
+    let check = async |wait| {
+        let of = (vote, parts.participation.start);
+        let failed = Attempts { of, barrier: None, pause: POLL_EVERY, not_before: Instant::now() + wait };
+        readmission.check_member(vote, 2, addresses.clone(), Some(failed)).await
+    };
+    assert!(check(Duration::from_secs(3600)).await.is_some());
+    assert_eq!(parts.participation.stage(), Stage::Blank);
+    // On a busy machine, a call may time out.
+    let readmitted = async {
+        while parts.participation.stage() != Stage::TakesPart {
+            check(Duration::ZERO).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, readmitted).await.unwrap();
+    assert_eq!(parts.admission.disks.of(3), Some(record));
+}
