@@ -133,3 +133,28 @@ impl Node {
         first
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::tests::harness::{Plan, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_quarantined_member_takes_no_replies_from_its_own_state() {
+        let running = Plan::in_memory(1).start_settled().await.remove(0);
+        let node = &running.node;
+        let answer = || {
+            let (fate, verdict) = tokio::sync::oneshot::channel();
+            fate.send(Fate::Applied { index: running.replica.applied(), replies: Vec::new() }).unwrap();
+            node.decided(verdict).now_or_never()
+        };
+        until("the member trusts its state", || answer().is_some()).await;
+        node.parts.participation.quarantine(SystemTime::now()).await.unwrap();
+        assert!(answer().is_none());
+        running.stop().await;
+    }
+}

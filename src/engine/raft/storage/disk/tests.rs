@@ -1,11 +1,15 @@
 //! Tests the identity with which a member starts, and when it repairs itself.
 
+use openraft::storage::RaftLogStorage as _;
+use ringfence_core::State;
 use ringfence_proto::storage::repair::Step;
 
 use super::*;
 use crate::{
+    MemoryDisk,
     storage::backends::disk::create,
-    tests::fixtures::{CLUSTER, log_id, open_disk, scratch, settings, voters_since},
+    tests::fixtures::{CLUSTER, blank, log_id, open_disk, scratch, settings, voters_since},
+    types::{Flushed, SnapshotMeta},
 };
 
 const OWN: (u32, u64, u64, u64) = (FORMAT, CLUSTER, 1, 7);
@@ -78,4 +82,17 @@ fn only_a_newer_format_is_refused() {
         expect_own(&identity, &settings, Path::new("data")).is_ok()
     };
     assert_eq!([FORMAT - 1, FORMAT, FORMAT + 1].map(is_read), [true, true, false]);
+}
+
+#[tokio::test]
+async fn the_log_keeps_the_entries_after_the_snapshot_before_the_newest() {
+    let mut disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
+    disk.log.append((0..10).map(|index| blank(log_id(1, index))), Flushed::noop()).await.unwrap();
+    for index in [3, 7] {
+        let meta = SnapshotMeta { last_log_id: Some(log_id(1, index)), last_membership: voters_since(log_id(1, 0)) };
+        disk.snapshots.write(&meta, &State::default()).unwrap();
+        disk.follow_snapshot().await;
+    }
+    disk.log.purge(log_id(1, 7)).await.unwrap();
+    assert_eq!(disk.log.purged(), Some(3));
 }
