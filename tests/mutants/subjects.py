@@ -34,6 +34,7 @@ FATES = Subject(
             "network::forward::",
             "peer_port::copies::",
             "storage::state_machine::tickets::",
+            "node::writes::",
             "tests::cluster::a_leader_refuses_an_entry",
         ],
         "ringfence-service": ["proposer::batch::", "proposer::tests::", "proposer::patience_tests::"],
@@ -133,7 +134,9 @@ ZEROS = Subject(
 
 READMISSION = Subject(
     files={f"{RAFT}/membership/readmission.rs": ""},
-    unit_tests={"ringfence-raft": ["tests::catching_up::a_readmitted_"]},
+    unit_tests={
+        "ringfence-raft": ["membership::readmission::", "tests::catching_up::a_readmitted_"]
+    },
     scenarios=["former-disk", "damaged-pair", "damaged-without-room", "restore-everywhere"],
     seeds={"lost-disk": 4},
 )
