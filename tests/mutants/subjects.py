@@ -37,7 +37,11 @@ FATES = Subject(
             "node::writes::",
             "tests::cluster::a_leader_refuses_an_entry",
         ],
-        "ringfence-service": ["proposer::batch::", "proposer::tests::", "proposer::patience_tests::"],
+        "ringfence-service": [
+            "proposer::batch::",
+            "proposer::tests::",
+            "proposer::patience_tests::",
+        ],
     },
     scenarios=[
         "late-batch",
