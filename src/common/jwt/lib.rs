@@ -215,7 +215,7 @@ impl Issuer {
         let is_named = |key: &&Key| header.kid.is_some() && key.id == header.kid;
         let named = keys.iter().any(|key| is_named(&key));
         // Let the library check only the signature. We check the claims ourselves, because the
-        // library's errors don't say which value was expected.
+        // library refuses `nbf: null`, and its errors don't say which value was expected.
         let mut signature_alone = Validation::new(header.alg);
         (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
         signature_alone.required_spec_claims.clear();

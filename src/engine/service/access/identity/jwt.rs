@@ -116,6 +116,11 @@ mod tests {
         let issuer = issuer(file.path(), &[&giver]);
         let good = good_claims();
         assert_eq!(issuer.principal(&giver.give("ES256", &good)).unwrap().name(), "alice");
+        for (claim, odd) in [("nbf", Value::Null), ("aud", json!(["ringfence", 1])), ("exp", json!(1e30))] {
+            let mut claims = good.clone();
+            claims[claim] = odd;
+            assert!(issuer.principal(&giver.give("ES256", &claims)).is_ok(), "{claims}");
+        }
         let why = |token: &str| issuer.principal(token).map(|_| ()).unwrap_err().into_owned();
         for (claim, value, expected) in [
             ("exp", Value::Null, "lacks its expiry time: exp must be a number of seconds"),
