@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use openraft::{
     StorageError,
+    storage::RaftStateMachine as _,
     testing::log::{StoreBuilder, Suite},
 };
 use ringfence_core::levels::LEVEL_NEWEST;
@@ -38,4 +39,11 @@ async fn memory_conforms() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sled_conforms() {
     Suite::test_all(Stores(DataPlace::Directory)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_member_that_has_applied_nothing_writes_no_snapshot() {
+    let disk = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
+    let mut machine = StateMachine::new(Replica::new(), &disk, LEVEL_NEWEST);
+    assert!(machine.try_create_snapshot_builder(false).await.is_none());
 }
