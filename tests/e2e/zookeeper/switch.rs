@@ -51,3 +51,12 @@ async fn a_switch_ends_by_comparing_the_cluster_with_the_source() {
     assert!(within("the import to end", import.wait()).await.unwrap().success());
     assert_eq!(cli.text(&["kv", "get", "zk/app/a/b", "--raw"]).await, "data");
 }
+
+#[tokio::test]
+async fn a_whole_tree_switches_although_its_root_has_no_data() {
+    let (source, target) = tokio::join!(TestCluster::of(cluster(1)), TestCluster::of(cluster(1).name("target")));
+    Zk::open(&source, 1).await.all([create("/app", "data", PERSISTENT)]).await;
+    let (cli, from) = (Cli::of(&target), source.node(1).zookeeper_address().unwrap().to_string());
+    assert!(cli.text(&["import", "zookeeper", "--from", &from, "--switch"]).await.contains("the import is complete"));
+    assert_eq!(cli.text(&["kv", "get", "zk/app", "--raw"]).await, "data");
+}

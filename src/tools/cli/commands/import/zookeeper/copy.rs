@@ -75,6 +75,8 @@ struct Stored {
     stamp: Option<Stamp>,
     /// The number of the last walk that found the node in the source.
     walk: u64,
+    /// The root has a key only if it has data.
+    is_empty_root: bool,
 }
 
 pub struct Copier<'a> {
@@ -172,7 +174,8 @@ impl<'a> Copier<'a> {
     pub async fn verify(&mut self) -> Result<(), ImportError> {
         // This fails if a client has written a node.
         let client = self.mark.writer().await?.client();
-        let mut missing = BTreeSet::from_iter(self.stored.keys().map(String::as_str));
+        let with_keys = self.stored.iter().filter(|(_, node)| !node.is_empty_root);
+        let mut missing = BTreeSet::from_iter(with_keys.map(|(path, _)| path.as_str()));
         nodes::list(client, self.root, |all| all, |path, _| _ = missing.remove(path)).await?;
         match missing.first() {
             Some(first) => Err(ImportError::Transient(format!("the copy of {first} was deleted in the cluster"))),
@@ -244,7 +247,9 @@ impl<'a> Copier<'a> {
                 Ok(written) => {
                     self.counts.written += written;
                     for (node, stamp) in batch {
-                        self.stored.insert(node.path.clone(), Stored { stamp: Some(*stamp), walk: self.walk });
+                        let is_empty_root = node.path == "/" && node.data.as_ref().is_none_or(|data| data.is_empty());
+                        let stored = Stored { stamp: Some(*stamp), walk: self.walk, is_empty_root };
+                        self.stored.insert(node.path.clone(), stored);
                     }
                 }
                 Err(error) if !is_about_a_node(&error) => return Err(error.into()),
