@@ -44,7 +44,7 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
         keys: Vec<Value>,
     }
     let text = ringfence_input::text(contents).unwrap_or_else(|_| String::from_utf8_lossy(contents).into_owned());
-    let text = text.trim();
+    let text = text.trim_start_matches('\u{feff}').trim();
     if text.starts_with('{') {
         let unusable = |error: serde_json::Error| format!("is not a JWKS document, {{\"keys\": […]}}: {error}");
         let Document { keys } = serde_json::from_str(text).map_err(unusable)?;
@@ -74,6 +74,11 @@ mod tests {
         let keys = parse(format!(r#"{{"keys":[{{"kty":"RSA","n":"AQAB","e":"AQAB"{fields}}}]}}"#).as_bytes()).unwrap();
         let tried = [Algorithm::RS256, Algorithm::PS256, Algorithm::ES256];
         tried.into_iter().filter(|algorithm| keys.iter().any(|key| key.fits(*algorithm))).collect()
+    }
+
+    #[test]
+    fn a_marked_document_may_have_a_byte_of_another_encoding() {
+        assert!(parse(b"\xef\xbb\xbf{\"note\": \"M\xfcller\", \"keys\": []}").is_ok());
     }
 
     #[test]
