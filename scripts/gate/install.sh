@@ -107,8 +107,8 @@ unpack_rust_for_arm() (
     own=(-o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD/cache" -o APT::Architectures::=amd64
         -o APT::Architectures::=arm64)
     apt_get "${own[@]}" update &&
-        library=$(apt-cache "${own[@]}" depends libstd-rust-web-dev | grep -om1 'libstd-rust-web-[0-9.]\+') &&
-        llvm=$(apt-cache "${own[@]}" depends "$library" | grep -om1 'libllvm[0-9]\+') &&
+        library=$(apt-cache "${own[@]}" depends libstd-rust-web-dev | grep -o 'libstd-rust-web-[0-9.]\+' | sed -n 1p) &&
+        llvm=$(apt-cache "${own[@]}" depends "$library" | grep -o 'libllvm[0-9]\+' | sed -n 1p) &&
         apt_get "${own[@]}" download rustc-web "$llvm" {libstd-rust-web-dev,"$library"}:{amd64,arm64} || return
     for package in *.deb; do dpkg -x "$package" root && rm "$package" || return; done
     cat >rustc <<END && chmod +x rustc
