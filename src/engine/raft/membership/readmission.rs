@@ -134,7 +134,7 @@ impl Readmission {
             plant!(ReadmissionsInTurn if !busy.is_empty() => continue);
             let Some(vote) = self.leading_vote() else { continue };
             for (id, addresses) in self.silent().into_iter().filter(|(id, _)| busy.insert(*id)) {
-                let earlier = failed.remove(&id).filter(|earlier| earlier.of.0 == vote);
+                let earlier = failed.remove(&id);
                 checks.push(async move { (id, self.check_member(vote, id, addresses, earlier).await) });
             }
         }
@@ -191,6 +191,7 @@ impl Readmission {
         addresses: Addresses,
         failed: Option<Attempts>,
     ) -> Option<Attempts> {
+        let failed = failed.filter(|failed| failed.of.0 == vote);
         let has_barrier = failed.is_some_and(|failed| failed.barrier.is_some());
         let Some(StatusResponse { start, refusal, .. }) = self.awaiting(id, &addresses, has_barrier).await else {
             return failed;

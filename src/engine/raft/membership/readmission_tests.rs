@@ -2,10 +2,16 @@
 
 use std::time::SystemTime;
 
+use ringfence_proto::peer::StatusRequest;
+
 use super::*;
-use crate::tests::{
-    fixtures::log_id,
-    harness::{PATIENCE, Plan, Running, until},
+use crate::{
+    leadership::Contact,
+    tests::{
+        fake_peer::fake_peer,
+        fixtures::log_id,
+        harness::{PATIENCE, Plan, Running, until},
+    },
 };
 
 fn readmission(running: &Running) -> Readmission {
@@ -71,4 +77,27 @@ async fn a_member_is_readmitted_after_its_pause_with_the_records_of_all_disks() 
     };
     tokio::time::timeout(PATIENCE, readmitted).await.unwrap();
     assert_eq!(parts.admission.disks.of(3), Some(record));
+}
+
+/// On one thread, the leader's policy can't change the contact just before a call.
+#[tokio::test]
+async fn only_a_leader_that_can_commit_keeps_a_damaged_member_waiting() {
+    let leads = Plan::in_memory(1).start_settled().await.remove(0);
+    let readmission = readmission(&leads);
+    until("it leads", || readmission.leading_vote().is_some()).await;
+    let member = fake_peer(|asked: StatusRequest| StatusResponse {
+        stage: Stage::Blank.into(),
+        start: asked.has_barrier.into(),
+        ..StatusResponse::default()
+    });
+    let hears_of_barrier = async |contact, has_barrier| {
+        readmission.parts.eligibility.set_contact(contact);
+        readmission.awaiting(2, &member, has_barrier).await.unwrap().start == 1
+    };
+    assert!(hears_of_barrier(Contact::Answering, true).await);
+    assert!(!hears_of_barrier(Contact::Answering, false).await);
+    assert!(!hears_of_barrier(Contact::Lost, true).await);
+    readmission.parts.participation.quarantine(SystemTime::now()).await.unwrap();
+    assert!(!hears_of_barrier(Contact::Answering, true).await);
+    leads.stop().await;
 }

@@ -7,6 +7,7 @@ mod conformance;
 mod connection_attempts;
 mod damage;
 mod divergence;
+pub(crate) mod fake_peer;
 pub(crate) mod fixtures;
 mod free_space;
 mod golden;

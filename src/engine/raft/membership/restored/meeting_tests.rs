@@ -1,7 +1,13 @@
 //! Tests a restored member's decision after a round of calls.
 
 use super::*;
-use crate::tests::harness::{Plan, Running};
+use crate::{
+    DataPlace,
+    tests::{
+        fixtures::open_disk,
+        harness::{Plan, Running},
+    },
+};
 
 const MOMENT: Duration = Duration::from_millis(1);
 
@@ -54,5 +60,21 @@ async fn a_member_remembers_a_cluster_that_it_has_heard() {
     let (running, meeting) = meeting([(3, standing(Stage::TakesPart))]).await;
     let (origin, founds) = meeting.decide(Origin::default(), &round(1), Duration::ZERO);
     assert!(origin.has_seen_cluster && !founds);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callers_hear_of_the_cluster_as_soon_as_the_member_decides_to_found_it() {
+    let plan = Plan::in_memory(2);
+    let disk = open_disk(2, DataPlace::Memory(plan.disks.disk(2).clone())).unwrap();
+    // Without an origin, the node itself decides nothing.
+    disk.identity.change(|identity| identity.restored = true).await.unwrap();
+    disk.log.close().await;
+    let running = plan.start(2).await;
+    let meeting = Meeting::new(running.node.parts());
+    assert_eq!(meeting.answer(3, standing(Stage::Blank)).stage(), Stage::Restored);
+    let (origin, _) = meeting.decide(Origin::default(), &round(1), Duration::MAX);
+    let answer = meeting.answer(3, standing(Stage::Blank));
+    assert_eq!((answer.stage(), answer.origin), (Stage::TakesPart, Some(origin)));
     running.stop().await;
 }

@@ -23,7 +23,7 @@ use crate::{
     storage::{
         free_space::free_at,
         held::Held,
-        paths::{BLOBS, NEW},
+        paths::{BLOBS, NEW, Paths},
     },
 };
 
@@ -56,6 +56,10 @@ impl Candidate {
     /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
     /// disk.
     pub fn open(held: &Arc<Held>) -> io::Result<Self> {
+        Self::open_with(held, recovery::in_copy)
+    }
+
+    pub(super) fn open_with(held: &Arc<Held>, in_copy: fn(&Paths, &Path) -> io::Result<Recovered>) -> io::Result<Self> {
         let current = layout::current(&held.paths)?;
         if let Some(file) = layout::look_up(&current.db())? {
             let (_original, log) = (lock(&current)?, held.make_log()?);
@@ -67,7 +71,7 @@ impl Candidate {
             replacement::discard(&log)?;
             if free_at(&current.folder)? >= file.len() + 2 * SEGMENT_BYTES as u64 {
                 let copy = Copy { log: log.clone(), _original };
-                match replacement::begin(&log).and_then(|new| recovery::in_copy(&held.paths, new.path())) {
+                match replacement::begin(&log).and_then(|new| in_copy(&held.paths, new.path())) {
                     Ok(recovered) => return Ok(Self { held: held.clone(), recovered, copy: Some(copy) }),
                     Err(error) if is_full(&error) => {}
                     Err(error) => {

@@ -73,6 +73,17 @@ fn only_the_first_refused_start_copies_the_log() {
     assert!(records(&open(directory.path()).unwrap()).len() == 2 && !new.exists());
 }
 
+#[test]
+fn a_start_whose_copy_fills_the_disk_recovers_the_log_in_place() {
+    let (directory, engine) = with_small_segments();
+    sync(&engine, &[append(1, 10)]);
+    close(directory.path(), engine);
+    let held = Held::open(directory.path()).unwrap();
+    let candidate = Candidate::open_with(&held, |_, _| Err(io::ErrorKind::StorageFull.into())).unwrap();
+    assert_eq!(records(&candidate.accept().unwrap()), [(1, record(1, 10))]);
+    assert!(!directory.path().join("log/.new").exists());
+}
+
 /// Creates files in `log`, each with its own name as its content.
 fn log_with(files: &[&str]) -> (TempDir, Folder) {
     let directory = scratch();
