@@ -136,6 +136,48 @@ ZEROS = Subject(
     seeds={},
 )
 
+DATABASE = Subject(
+    files={
+        f"{RAFT}/storage/backends/checking.rs": "^Opened::of$",
+        f"{RAFT}/storage/backends/reader/salvage.rs": "::(read.*|last_batch|number|batches)$",
+        f"{RAFT}/storage/backends/sled.rs": (
+            "(::(open|copy_to|is_durable|append.*|sync)|^create|^lock)$"
+        ),
+        f"{RAFT}/storage/stored_file.rs": "::(contents|whole)$",
+    },
+    unit_tests={
+        "ringfence-raft": [
+            "storage::backends::sled::",
+            "storage::backends::disk::tests::replacement::",
+            "storage::backends::disk::tests::a_",
+            "offline::",
+        ]
+    },
+    scenarios=[],
+    seeds={},
+)
+
+SNAPSHOTS = Subject(
+    files={
+        f"{RAFT}/storage/free_space.rs": "::(holds.*|admits_snapshot|fits_in_snapshots)$",
+        f"{RAFT}/storage/snapshots/files.rs": "RealFiles|^reload",
+        f"{RAFT}/storage/snapshots/format.rs": "_cluster$",
+        f"{RAFT}/storage/snapshots/mod.rs": (
+            "::(instance|open|remove_.*|set_damaged_aside|set_aside_bytes|bytes_of|other_bytes)$"
+        ),
+    },
+    unit_tests={"ringfence-raft": ["storage::free_space::", "storage::snapshots::"]},
+    scenarios=[],
+    seeds={},
+)
+
+SENDERS = Subject(
+    files={f"{RAFT}/membership/sender_check.rs": ""},
+    unit_tests={"ringfence-raft": ["membership::sender_check::", "tests::instances::only_"]},
+    scenarios=[],
+    seeds={},
+)
+
 READMISSION = Subject(
     files={f"{RAFT}/membership/readmission.rs": ""},
     unit_tests={
@@ -158,6 +200,7 @@ RESTORED_MEMBERS = Subject(
 ACCESS_RULES = Subject(
     files={
         f"{CORE}/access/change.rs": "(changed|change_access|locks_out)$",
+        f"{CORE}/access/queries.rs": "PasswordsOf|HasUsers",
         f"{CORE}/access/revocations.rs": "",
         f"{CORE}/access/sessions.rs": "MayClose|::(admit_.*|outlasts_change|may_end_holdings)$",
     },
@@ -187,13 +230,28 @@ AUTHORIZATION = Subject(
     seeds={},
 )
 
+IDENTITIES = Subject(
+    files={
+        f"{SERVICE}/access/identity/logins.rs": "::remembers$",
+        f"{SERVICE}/access/identity/machine.rs": "",
+        f"{SERVICE}/access/identity/mod.rs": "::(identify|by_token)$",
+    },
+    unit_tests={"ringfence-service": ["access::identity::"]},
+    scenarios=[],
+    seeds={},
+)
+
 SUBJECTS = [
     FATES,
     STARTS_AND_REPAIRS,
     LOG_REPLACEMENT,
     ZEROS,
+    DATABASE,
+    SNAPSHOTS,
+    SENDERS,
     READMISSION,
     RESTORED_MEMBERS,
     ACCESS_RULES,
     AUTHORIZATION,
+    IDENTITIES,
 ]

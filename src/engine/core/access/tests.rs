@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{AccessChange, ActsFor, MayClose, Rules, User};
+use super::{AccessChange, ActsFor, HasUsers, MayClose, PasswordsOf, Rules, User};
 use crate::{Claim, Command, Entry, OpenSession, Request, SessionId, State, levels::LEVEL_ACCESS};
 
 #[test]
@@ -16,6 +16,19 @@ fn the_rules_keep_no_slice_of_a_message() {
         let kept = &rules.users["alice"].password;
         assert!(*kept == password && kept.as_ptr() != password.as_ptr(), "{change:?}");
     }
+}
+
+#[test]
+fn queries_read_whether_users_exist_and_both_passwords_of_one() {
+    let mut state = State::default();
+    assert_eq!(state.read(&HasUsers), Ok(false));
+    let user = User { name: "alice".to_owned(), password: "old".into(), roles: Vec::new() };
+    let added = AccessChange::AddPassword { user: user.name.clone(), password: "new".into() };
+    for change in [AccessChange::PutUser(user), added] {
+        state.rules = state.rules.changed(&change).unwrap();
+    }
+    assert_eq!(state.read(&HasUsers), Ok(true));
+    assert_eq!(state.read(&PasswordsOf("alice")).unwrap(), ["new", "old"]);
 }
 
 #[test]

@@ -158,3 +158,7 @@ impl Admission {
         Some(message)
     }
 }
+
+#[cfg(test)]
+#[path = "sender_check_tests.rs"]
+mod tests;

@@ -331,6 +331,24 @@ mod tests {
         assert!(!space.admits_snapshot(50).await);
     }
 
+    #[test]
+    fn a_loan_leaves_an_eighth_of_the_reserve() {
+        let (_disk, space) = space(90);
+        assert!(!space.holds_snapshot(78));
+        space.lend_reserve(true);
+        assert!(space.holds_snapshot(78) && !space.holds_snapshot(79));
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_must_also_fit_into_its_own_volume() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let space = FreeSpace::new(DataPlace::Directory(directory.path().into()), 0).expect("space");
+        assert!(space.admits_snapshot(1).await);
+        // This file system has no free byte.
+        std::os::unix::fs::symlink("/dev/fd", Paths::new(directory.path()).snapshots()).expect("a link");
+        assert!(!space.admits_snapshot(1).await);
+    }
+
     #[tokio::test]
     async fn a_file_must_leave_the_reserve() {
         let (disk, space) = space(150);

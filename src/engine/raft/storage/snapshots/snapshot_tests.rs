@@ -10,7 +10,7 @@ use super::{
     files::{Files, RealFiles},
     format,
 };
-use crate::{MemoryDisk, tests::fixtures::log_id, types::SnapshotMeta};
+use crate::{MemoryDisk, storage::held::Held, tests::fixtures::log_id, types::SnapshotMeta};
 
 const CLUSTER: u64 = 7;
 
@@ -69,12 +69,13 @@ fn torn_and_changed_files_are_refused() {
     let mut longer = bytes.clone();
     longer.push(0);
     assert!(format::read(&mut longer.as_slice(), CLUSTER).is_err());
-    assert!(format::read(&mut bytes.as_slice(), CLUSTER + 1).is_err());
+    assert!(!format::is_of_other_cluster(&format::read(&mut &bytes[1..], CLUSTER).unwrap_err()));
+    assert!(format::is_of_other_cluster(&format::read(&mut bytes.as_slice(), CLUSTER + 1).unwrap_err()));
 }
 
 fn both() -> Vec<(Arc<dyn Files>, Option<tempfile::TempDir>)> {
     let directory = tempfile::tempdir().unwrap();
-    let real = RealFiles::open(&crate::storage::held::Held::open(directory.path()).unwrap()).unwrap();
+    let real = RealFiles::open(&Held::open(directory.path()).unwrap()).unwrap();
     vec![(Arc::new(MemoryDisk::new().open()), None), (Arc::new(real), Some(directory))]
 }
 
@@ -107,10 +108,7 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
         let newest = files.list().unwrap().into_iter().max().unwrap();
         let mut bytes = contents(&*files, &newest);
         *bytes.last_mut().unwrap() ^= 1;
-        let mut file = files.create(&newest).unwrap();
-        file.write_all(&bytes).unwrap();
-        file.sync().unwrap();
-        drop(file);
+        write_file(&*files, &newest, &bytes);
 
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
         assert_eq!(refused.len(), 1, "{refused:?}");
@@ -123,6 +121,53 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
         assert!(!files.list().unwrap().contains(&newest));
         assert_eq!(contents(&*files, &format!("{newest}.1.damaged")), bytes);
     }
+}
+
+fn write_file(files: &dyn Files, name: &str, bytes: &[u8]) {
+    let mut file = files.create(name).unwrap();
+    file.write_all(bytes).unwrap();
+    file.sync().unwrap();
+}
+
+#[test]
+fn a_file_that_was_set_aside_is_reported_and_counted_apart_until_it_is_removed() {
+    for (files, _directory) in both() {
+        write_file(&*files, "1.snapshot.1.damaged", &[0; 5]);
+        write_file(&*files, "2.snapshot", &[0; 7]);
+        let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
+        assert_eq!(snapshots.take_findings().len(), 2);
+        assert_eq!((snapshots.set_aside_bytes(), snapshots.other_bytes()), (5, 7));
+
+        snapshots.write(&meta(3), &state(1)).unwrap();
+        assert!(!snapshots.has_damage());
+        assert_eq!((snapshots.set_aside_bytes(), snapshots.other_bytes()), (12, 0));
+        snapshots.remove_set_aside().unwrap();
+        assert_eq!((snapshots.set_aside_bytes(), files.list().unwrap().len()), (0, 1));
+    }
+}
+
+#[test]
+fn a_snapshot_that_was_just_read_names_its_instance() {
+    let files = Arc::new(MemoryDisk::new().open());
+    let open = || Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap().0;
+    let mut state = state(1);
+    state.apply(&Entry { requests: vec![Command::SetInstance { instance: 42 }.into()], ..Entry::default() });
+    open().write(&meta(1), &state).unwrap();
+    assert_eq!(open().current().unwrap().1.instance(), Some(42));
+}
+
+#[test]
+fn a_file_that_appears_later_is_neither_listed_nor_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let files = Arc::new(RealFiles::open(&Held::open(directory.path()).unwrap()).unwrap());
+    let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER, &Default::default()).unwrap();
+    let stranger = directory.path().join("snapshots/0.snapshot");
+    std::fs::write(&stranger, "of another history").unwrap();
+    for index in 1..=3 {
+        snapshots.write(&meta(index), &state(1)).unwrap();
+    }
+    assert!(stranger.exists() && files.list().unwrap().len() == KEEP);
+    assert_eq!(directory.path().join("snapshots").read_dir().unwrap().count(), KEEP + 1);
 }
 
 /// A member names its own snapshots only after their sync, so such a file is an operator's copy.

@@ -110,3 +110,35 @@ impl Identities {
         Ok(principal)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::MetadataExt as _};
+
+    use super::*;
+
+    #[test]
+    fn only_the_token_in_the_members_own_file_is_the_machines() {
+        let (directory, identities) = (tempfile::tempdir().unwrap(), Identities::default());
+        fs::write(directory.path().join(".machine-token.new"), "left by a crash").unwrap();
+        let of_last_start = machine::write(directory.path()).unwrap();
+        identities.machine_token_writer(directory.path().into())();
+        let file = directory.path().join(".machine-token");
+        assert_eq!(fs::metadata(&file).unwrap().mode() & 0o077, 0);
+        let token = fs::read_to_string(file).unwrap();
+        assert!(identities.identify(Some(token.trim()), Some("alice")).has_the_machine());
+
+        let why = |token: &str| identities.by_token(token).unwrap_err();
+        assert!(why(&of_last_start).contains("only at its own member"));
+        assert!(why("guessed").contains("wasn't issued by this cluster"));
+    }
+
+    #[test]
+    fn a_login_names_its_user_before_a_certificate_does() {
+        let identities = Identities::default();
+        assert_eq!(identities.identify(None, Some("alice")).name(), "alice");
+        let password = passwords::Password::open("secret", &passwords::record("secret").unwrap()).unwrap();
+        let token = tokens::give("bob", TOKEN_LIFE_MAX, &password);
+        assert_eq!(identities.identify(Some(&token), Some("alice")).name(), "bob");
+    }
+}
