@@ -18,6 +18,18 @@ fn readmission(running: &Running) -> Readmission {
     Readmission { parts: running.node.parts(), replica: running.replica.clone() }
 }
 
+/// On a busy machine, a call may time out.
+async fn answered<T>(ask: impl AsyncFn() -> Option<T>) -> T {
+    let asking = async {
+        loop {
+            if let Some(answer) = ask().await {
+                return answer;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, asking).await.unwrap()
+}
+
 #[test]
 fn only_a_refusal_or_a_failure_after_the_barrier_lengthens_the_pause() {
     let (now, second) = (Instant::now(), Duration::from_secs(1));
@@ -69,13 +81,11 @@ async fn a_member_is_readmitted_after_its_pause_with_the_records_of_all_disks() 
     };
     assert!(check(Duration::from_secs(3600)).await.is_some());
     assert_eq!(parts.participation.stage(), Stage::Blank);
-    // On a busy machine, a call may time out.
-    let readmitted = async {
-        while parts.participation.stage() != Stage::TakesPart {
-            check(Duration::ZERO).await;
-        }
+    let readmit = async || {
+        check(Duration::ZERO).await;
+        (parts.participation.stage() == Stage::TakesPart).then_some(())
     };
-    tokio::time::timeout(PATIENCE, readmitted).await.unwrap();
+    answered(readmit).await;
     assert_eq!(parts.admission.disks.of(3), Some(record));
 }
 
@@ -91,13 +101,30 @@ async fn only_a_leader_that_can_commit_keeps_a_damaged_member_waiting() {
         ..StatusResponse::default()
     });
     let hears_of_barrier = async |contact, has_barrier| {
-        readmission.parts.eligibility.set_contact(contact);
-        readmission.awaiting(2, &member, has_barrier).await.unwrap().start == 1
+        let ask = async || {
+            readmission.parts.eligibility.set_contact(contact);
+            readmission.awaiting(2, &member, has_barrier).await
+        };
+        answered(ask).await.start == 1
     };
     assert!(hears_of_barrier(Contact::Answering, true).await);
     assert!(!hears_of_barrier(Contact::Answering, false).await);
     assert!(!hears_of_barrier(Contact::Lost, true).await);
     readmission.parts.participation.quarantine(SystemTime::now()).await.unwrap();
     assert!(!hears_of_barrier(Contact::Answering, true).await);
+    leads.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_member_awaits_readmission_only_with_the_clusters_backup() {
+    let leads = Plan::in_memory(1).start_settled().await.remove(0);
+    let readmission = readmission(&leads);
+    let own = readmission.parts.participation.backup();
+    let [same, other] = [own, own + 1].map(|backup| {
+        let status = StatusResponse { stage: Stage::Restored.into(), backup, ..StatusResponse::default() };
+        fake_peer(move |_: StatusRequest| status.clone())
+    });
+    assert_eq!(answered(async || readmission.awaiting(2, &same, false).await).await.backup, own);
+    assert_eq!(readmission.awaiting(2, &other, false).await, None);
     leads.stop().await;
 }

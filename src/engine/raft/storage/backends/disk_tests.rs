@@ -473,3 +473,14 @@ fn salvage_goes_on_after_a_broken_message() {
     let salvaged = Salvaged::read(&Paths::new(copy.path())).unwrap();
     assert!((0..200).all(|index| salvaged.record(index) == Some(record(index, 100))));
 }
+
+#[test]
+fn a_salvage_compares_its_batches_only_with_its_own_marker() {
+    let [(directory, engine), (other, _other_engine)] = [with_small_segments(), with_small_segments()];
+    sync(&engine, &[append(1, 100)]);
+    let copy = crashed(directory.path());
+    let batches = || Salvaged::read_marks(&Paths::new(copy.path())).unwrap().batches();
+    assert!(batches().is_some_and(|(found, marked)| found == marked));
+    fs::copy(other.path().join("log.synced"), copy.path().join("log.synced")).unwrap();
+    assert_eq!(batches(), None);
+}

@@ -31,7 +31,9 @@ fn records_of_every_size_are_read_back() {
         append(&mut database, index, bytes);
     }
     database.write(&[Write::Mark { mark: Mark::Vote, value: Bytes::from_static(b"vote") }]).unwrap();
+    assert!(!database.is_durable());
     database.end_batch().unwrap();
+    assert!(database.is_durable());
     drop(database);
     let database = open(directory.path());
     assert_eq!(database.bounds().unwrap(), Some((5, 11)));

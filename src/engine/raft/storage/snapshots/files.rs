@@ -174,3 +174,23 @@ impl Files for RealFiles {
         Ok(())
     }
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rustix::fs::{Mode, OFlags};
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_cant_be_opened_or_synced_is_not_reloaded() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = RealFiles::open(&Held::open(directory.path()).unwrap()).unwrap();
+        let path = directory.path().join("snapshots/1");
+        assert!(files.reload("1").is_err() && reload(&path).is_err());
+        files.create("1").unwrap();
+        assert!(files.reload("1").is_ok() && reload(&path).is_ok());
+        // Such a handle refuses each sync.
+        let unusable = File::from(rustix::fs::open(&path, OFlags::PATH, Mode::empty()).unwrap());
+        reload_open(&unusable, &path).unwrap_err();
+    }
+}
