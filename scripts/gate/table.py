@@ -209,6 +209,7 @@ STEPS = [
         measure("latency", "20"),
         measure("doors", "1 grpc"),
         measure("failover", "1 --brief"),
+        real("measure/partition", "measure", "unoptimised scripts/failover 1 --brief --partition"),
         measure("snapshots", "--small"),
         measure("patterns", "--small"),
         measure("overload", "--small"),

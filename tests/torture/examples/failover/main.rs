@@ -104,7 +104,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let _made = CleanupGuard(arguments.name.clone());
     let net = Net::make(&arguments.name, NODES, 1)?;
     let servers: Vec<u64> = (1..=u64::from(NODES)).collect();
-    cluster = cluster.members(net::members(NODES));
+    cluster = cluster.members(net::members(NODES)).environment("RINGFENCE_TRUSTED_NETWORK", "all");
     for id in &servers {
         cluster = cluster.through(*id, net.there(Host::Machine(Machine::Server(*id))));
     }
