@@ -61,14 +61,15 @@ fn a_restore_is_complete_or_marked_as_interrupted_after_a_power_cut() {
     }
 }
 
-/// Breaks these rules, and returns whether any of three runs finds a loss.
+/// Breaks these rules, and returns whether a run finds a loss. sled's threads order its writes, so
+/// a seed doesn't fix the images, and `Bounded` shows in only about half of the runs.
 #[cfg(feature = "broken-rules")]
 fn found(broken: &[ringfence_raft::engine::rules::Rule], first_seed: u64) -> bool {
     use ringfence_raft::engine::rules::break_only;
     break_only(broken);
     // Seeds that are 8 apart have the same load and segment size.
-    let seeds = [first_seed, first_seed + 8, first_seed + 16];
-    let found = seeds.into_iter().any(|seed| !trial::run_broken(plan(seed)).unwrap().losses.is_empty());
+    let mut seeds = (first_seed..).step_by(8).take(40);
+    let found = seeds.any(|seed| !trial::run_broken(plan(seed)).unwrap().losses.is_empty());
     break_only(&[]);
     found
 }
@@ -101,7 +102,7 @@ fn broken_rules_are_found() {
     let missed = rules.into_iter().filter(|rule| !found(&[*rule], seed(*rule)));
     let mut missed: Vec<&str> = missed.map(Rule::name).collect();
     break_only(&[Rule::DirectorySynced]);
-    if RESTORES.all(|seed| restoring::run(seed, CUTS, None).unwrap().losses.is_empty()) {
+    if RESTORES.into_iter().all(|seed| restoring::run(seed, CUTS, None).unwrap().losses.is_empty()) {
         missed.push("the data directory's name in a restore");
     }
     break_only(&[Rule::RealSync]);
