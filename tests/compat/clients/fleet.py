@@ -11,6 +11,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
+from typing import TypeVar
 
 import builds
 import rust_manual
@@ -20,6 +21,8 @@ from losses import expect_cause
 from sql import Database
 from testbed import PATIENCE_S, output, same, until
 from testbed.proxy import Proxy
+
+T = TypeVar("T")
 
 SCHEMA = """
 CREATE TABLE batches (id SERIAL, instance int, token bigint);
@@ -96,15 +99,15 @@ class Fleet:
         self.stage.cleanups.callback(self.stage.cleanups.enter_context(process).kill)
         self.instances[number] = process
 
-    def until(self, what: str, probe: Callable[[], object]) -> None:
+    def until(self, what: str, probe: Callable[[], T]) -> T:
         """Waits, and fails as soon as an instance has ended by itself."""
 
-        def checked() -> object:
+        def checked() -> T:
             codes = {number: process.poll() for number, process in self.instances.items()}
             same(f"the exit codes while waiting until {what}", codes, dict.fromkeys(codes))
             return probe()
 
-        until(what, checked, pause_s=0.3)
+        return until(what, checked, pause_s=0.3)
 
     def claims(self) -> list[int]:
         return self.members.queue("importer")
@@ -158,8 +161,8 @@ class Fleet:
             "SELECT substring(usename FROM '[0-9]+') FROM pg_stat_activity"
             " WHERE wait_event = 'PgSleep'"
         )
-        self.until("a long batch runs", lambda: self.database.ask(sleeper))
-        [leader] = self.database.ask(sleeper)
+        # Between two of its sleeps, a batch doesn't show.
+        [leader] = self.until("a long batch runs", lambda: self.database.ask(sleeper))
         return leader, self.claims()[0]
 
     def silence_before_a_commit(self) -> None:
