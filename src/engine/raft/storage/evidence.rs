@@ -60,6 +60,8 @@ fn keep_file(from: &Folder, to: &Folder, name: &str) -> io::Result<()> {
         to.remove(&draft)?;
     }
     from.remove(name)?;
+    // The two volumes lose their last changes independently in a power cut.
+    from.sync()?;
     copied.map_or(Ok(()), |()| to.rename(&draft, name))
 }
 
