@@ -214,7 +214,8 @@ STEPS = [
         measure("patterns", "--small"),
         measure("overload", "--small"),
         measure("instructions"),
-        measure("entry-calls", '"$RINGFENCED"'),
+        # This has limits. An unoptimised server is so slow that its timers add calls to each entry.
+        real("measure/entry-calls", "measure", "scripts/entry-calls", needs=""),
         measure("request-costs", '"$RINGFENCED" "$RINGFENCED" 1'),
         measure("large-requests", '"$RINGFENCED" --small'),
         measure("gateway-cost", '"$binaries"'),
