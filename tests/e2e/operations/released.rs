@@ -33,6 +33,7 @@ const VERSION_0_5: &str = "652fe21";
 const VERSION_0_6: &str = "bc4774d";
 const VERSION_0_7: &str = "05cffee";
 const VERSION_0_8: &str = "a65caa8";
+const VERSION_0_9: &str = "f9f6ffd";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -204,6 +205,18 @@ async fn a_directory_and_a_backup_of_version_0_7() {
 #[tokio::test]
 async fn a_directory_and_a_backup_of_version_0_8() {
     keeps_keys_and_owners(VERSION_0_8, 125, [("held", 124), ("chief", 126)]).await;
+}
+
+#[tokio::test]
+async fn a_directory_with_authors_and_its_backup() {
+    keeps_keys_and_owners(VERSION_0_9, 125, [("held", 124), ("chief", 126)]).await;
+
+    // A backup has no authors.
+    let cluster = started_on_directory(VERSION_0_9).await;
+    let versions = Cli::of(&cluster).objects(&["kv", "history", "config/colour"]).await;
+    let anonymous = json!({"cause": "client", "user": null, "address": "127.0.0.1", "machine_token": false});
+    assert_eq!(versions.len(), 2);
+    assert!(versions.iter().all(|version| version["author"] == anonymous), "{versions:?}");
 }
 
 #[tokio::test]
