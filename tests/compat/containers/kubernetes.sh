@@ -270,8 +270,11 @@ lost-pods() {
 # Helm finds nothing to look up, and an empty member starts before any other serves.
 volumes-of-last-release() {
     follow kubernetes 2
+    follow roles
+    use_roles
     use_backups
     helm install ringfence "$LAST_CHART" --set "image=$LAST_IMAGE,cluster=kubernetes" --wait
+    add_user
     use_long_ttl
     start_witness
     outage_begins
