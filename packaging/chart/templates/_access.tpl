@@ -5,12 +5,17 @@
 {{- if and (ne $trusted "all") (or $has_plain_port (not .Values.tls.requireClientCertificates)) }}true{{ end }}
 {{- end }}
 
-{{/* Refuses a first install that could never work. Only Helm itself can tell that it is the first. */}}
+{{/*
+Refuses to found a cluster that could never work. A restore always founds one, so its check needs no
+lookup, and fails while the old volumes still exist. Only Helm itself can tell other foundings.
+*/}}
 {{- define "ringfence.checkFounding" -}}
 {{- $volume := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" (include "ringfence.name" .)) }}
-{{- if and (include "ringfence.runsHooks" .) .Release.IsInstall (not $volume) (not (include "ringfence.installedCluster" .)) }}
-{{- if not (or .Values.tls.peerSecret (include "ringfence.settings" . | fromJson | dig "trusted_network" "")) }}
-{{- fail "Without networkPolicy, any pod could pass as a member. Set tls.peerSecret, or settings.trusted_network=peers." }}
+{{- $is_first := and (include "ringfence.runsHooks" .) (not $volume) (not (include "ringfence.installedCluster" .)) }}
+{{- if or .Values.restore $is_first }}
+{{- $trusted := include "ringfence.settings" . | fromJson | dig "trusted_network" "" | lower }}
+{{- if not (or .Values.tls.peerSecret (has $trusted (list "peers" "all"))) }}
+{{- fail "A new cluster must keep other pods from passing as members. Set tls.peerSecret, or settings.trusted_network=peers." }}
 {{- end }}
 {{- if and .Values.backup.claim (include "ringfence.beginsClosed" .) (not .Values.roles.adminSecret) }}
 {{- fail "A new cluster is closed, so its backups must log in. Set roles.adminSecret." }}

@@ -4,9 +4,7 @@
 {{- include "ringfence.checkFounding" . }}
 {{- $name := include "ringfence.name" . }}
 {{- $ports := include "ringfence.ports" . | fromJson }}
-{{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
-{{- $pause := kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int }}
-{{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}
+{{- $pause := kindIs "invalid" .Values.minReadySeconds | ternary 35 .Values.minReadySeconds | int -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -90,29 +88,7 @@ spec:
                     left=$(($(stat -c %Y /tmp/started) + {{ $pause }} - $(date +%s)))
                     sleep $((left > 5 ? left : 5))
           env: &settings
-            {{- include "ringfence.clusterVariables" . | nindent 12 }}
-            # With "true", the first pod waits for a backup while its data directory is empty.
-            - {name: RESTORE, value: {{ quote .Values.restore }}}
-            - {name: RINGFENCE_MEMBERS, value: {{ include "ringfence.members" . | quote }}}
-            - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
-            - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
-            - {name: RINGFENCE_PEER_LISTEN, value: "0.0.0.0:7611"}
-            - {name: RINGFENCE_METRICS_LISTEN, value: "0.0.0.0:7621"}
-            {{- range $protocol, $port := $ports }}
-            - {name: RINGFENCE_{{ $protocol | replace "-" "_" | upper }}_LISTEN, value: "0.0.0.0:{{ $port }}"}
-            {{- end }}
-            {{- range $port, $secret := omit $secrets "job" }}
-            {{- if $secret }}
-            - {name: RINGFENCE_{{ upper $port }}_TLS_CERT, value: /etc/ringfence/{{ $port }}/tls.crt}
-            - {name: RINGFENCE_{{ upper $port }}_TLS_KEY, value: /etc/ringfence/{{ $port }}/tls.key}
-            {{- if or (eq $port "peer") $.Values.tls.requireClientCertificates }}
-            - {name: RINGFENCE_{{ upper $port }}_TLS_CA, value: /etc/ringfence/{{ $port }}/ca.crt}
-            {{- end }}
-            {{- end }}
-            {{- end }}
-            {{- range $key, $value := include "ringfence.settings" . | fromJson }}
-            - {name: RINGFENCE_{{ upper $key }}, value: {{ quote $value }}}
-            {{- end }}
+            {{- include "ringfence.memberVariables" . | trim | nindent 12 }}
             # For `ringfence`, when an operator runs it with `kubectl exec`.
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: RINGFENCE_ENDPOINTS, value: "$(POD).{{ $name }}-members:7601"}
@@ -151,18 +127,7 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts: &volumes
             - {name: data, mountPath: /var/lib/ringfence}
-            - {name: tmp, mountPath: /tmp}
-            {{- range $port, $secret := $secrets }}
-            {{- if $secret }}
-            - {name: {{ $port }}, mountPath: /etc/ringfence/{{ $port }}, readOnly: true}
-            {{- end }}
-            {{- end }}
-            {{- if .Values.roles.adminSecret }}
-            - {name: admin, mountPath: /etc/ringfence/admin, readOnly: true}
-            {{- end }}
-            {{- range $index, $secret := $extraSecrets }}
-            - {name: extra-{{ $index }}, mountPath: /etc/ringfence/secrets/{{ $secret }}, readOnly: true}
-            {{- end }}
+            {{- include "ringfence.memberMounts" . | trim | nindent 12 }}
       initContainers:
         # Restores before the first pod's server starts. The other pods wait for that server, so none
         # founds an empty cluster. A second restore would make a second cluster, so the backup is
@@ -197,19 +162,7 @@ spec:
           resources: *resources
           volumeMounts: *volumes
       volumes:
-        - {name: tmp, emptyDir: {}}
-        {{- range $port, $secret := $secrets }}
-        {{- if $secret }}
-        - {name: {{ $port }}, secret: {secretName: {{ quote $secret }}}}
-        {{- end }}
-        {{- end }}
-        {{- with .Values.roles.adminSecret }}
-        # Only a new cluster needs it, so a member starts without it.
-        - {name: admin, secret: {secretName: {{ quote . }}, optional: true}}
-        {{- end }}
-        {{- range $index, $secret := $extraSecrets }}
-        - {name: extra-{{ $index }}, secret: {secretName: {{ quote $secret }}}}
-        {{- end }}
+        {{- include "ringfence.memberVolumes" . | trim | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

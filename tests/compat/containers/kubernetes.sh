@@ -141,6 +141,7 @@ manifest() {
     admin backup /tmp/today.backup
     kubectl exec ringfence-0 -- cat /tmp/today.backup >today.backup
     upgrade() {
+        [[ $1 != --dry-run=* ]] || return 0
         sed -i -E "/name: RESTORE,/s/true|false/$([[ $2 == *restore=true ]] && echo true || echo false)/
             /name: RINGFENCE_CLUSTER,/s/value: .*/value: restored}/" cluster/kubernetes/ringfence.yaml
         kubectl apply -f cluster/kubernetes/ringfence.yaml

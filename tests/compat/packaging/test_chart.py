@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import socket
 from pathlib import Path
 
@@ -15,10 +16,10 @@ EVERYTHING = Path(__file__).with_name("everything.yaml")
 MACHINE = ("ringfence", "--timeout=2m", "--credentials=/var/lib/ringfence/data/.machine-token")
 
 
-def documented(heading: str) -> str:
-    """Returns the first block of commands under a heading of the manual."""
-    text = (ROOT / "docs/kubernetes.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1]
-    return str(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[0])
+def documented(heading: str, index: int = 0) -> str:
+    """Returns a block of commands under a heading of the manual."""
+    text = (ROOT / "docs/kubernetes.md").read_text(encoding="utf-8").split(f"# {heading}\n")[1]
+    return str(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[index])
 
 
 def template(release: str = "ringfence") -> list[str | Path]:
@@ -61,6 +62,19 @@ class Values(Case):
             self.assertIn("The release", refusal(*template(release)))
         fraction = refusal(*template(), "--values=-", input="podAnnotations: {version: 1.10}")
         self.assertIn("podAnnotations.version was read as the number 1.1", fraction)
+
+    def test_a_restore_meets_the_rules_of_a_founding_without_lookups(self) -> None:
+        restore = ("--set=restore=true", "--show-only=templates/backup-reader.yaml")
+        for values, lacking in (
+            ("networkPolicy=false", "tls.peerSecret"),
+            ("settings.trusted_network=none", "tls.peerSecret"),
+            ("backup.claim=backups", "roles.adminSecret"),
+        ):
+            with self.subTest(values):
+                self.assertIn(lacking, refusal(*template(), *restore, "--set", values))
+                run(*template(), *restore, "--set", f"{values},{lacking}=secret")
+                # A cluster that exists keeps running with such values.
+                run(*template(), "--set", values)
 
     def test_values_get_the_types_that_kubernetes_requires(self) -> None:
         rendered = run(*template(), "--values", EVERYTHING, "--set=settings.history_bytes=null")
@@ -182,6 +196,7 @@ class Recipes(Case):
         self.grow()
         self.shrink()
         self.inspect(backup)
+        self.keep_the_volumes_if_helm_would_refuse(backup)
         self.restore(backup)
 
     def helm(self, verb: str, *options: str | Path) -> list[str | Path]:
@@ -296,14 +311,34 @@ class Recipes(Case):
         pod.stop()
 
     def inspect(self, backup: Path) -> None:
-        """Verifies the backup with the manual's pod, while the old volumes still exist."""
+        """Verifies the backup and the settings with the manual's pod, before any volume goes."""
         # No kubelet would end the recipe's wait.
         create = documented("Restoring").split("kubectl wait")[0] + ")"
         run("bash", "-ec", create, cwd=package("*-chart.tgz").parent, env=self.api.env)
-        reader, _ = self.node.admit("reader", self.api.get("pod", "ringfence-backups")["spec"], "")
+        spec = self.api.get("pod", "ringfence-backups")["spec"]
+        reader, _ = self.node.admit("reader", spec, "0.0.0.0")
         with backup.open("rb") as file:
             self.assertIn("whole", run(*reader, "ringfence", "backup", "inspect", "-", stdin=file))
+        checked = run(*reader, "ringfenced", "--check-config")
+        for setting in ("134217728", "/etc/ringfence/peer/tls.crt", "ringfence-logins/issuer.pem"):
+            self.assertIn(setting, checked)
+
+    def keep_the_volumes_if_helm_would_refuse(self, backup: Path) -> None:
+        """Runs the manual's step that deletes, with a kubectl that only names its command."""
+        shutil.copy(package("*-chart.tgz"), self.directory)
+        shutil.copy(backup, self.directory / "today.backup")
+        functions = documented("Kubernetes", 1) + 'kubectl() { echo "kubectl $*"; exit; }\n'
+        step = ("bash", "-c", functions + documented("Restoring", 1))
+        place = {"cwd": self.directory, "env": self.api.env}
+
+        # Helm doesn't own the pod that an unfinished first step has left.
+        refused = attempt(*step, **place)
+        self.assertIn("ringfence-backups", refused.stderr)
+        self.assertEqual(refused.stdout, "")
         self.api.kubectl("delete", "pod", "ringfence-backups")
+        self.report_pods(3, ready=0)
+        self.assertIn("kubectl delete statefulset", run(*step, **place))
+        self.report_pods(3, ready=3)
 
     def back_up(self) -> Path:
         directory = self.node.claim("ringfence-backups/ringfence.prod")
