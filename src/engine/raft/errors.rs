@@ -1,10 +1,13 @@
 //! The errors that can occur when starting a node or bootstrapping a cluster.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use crate::{
     failure::{is_disks_fault, is_full},
-    storage::backends::Flaw,
+    storage::{backends::Flaw, paths::UNMOUNTED},
 };
 
 /// The advice that is included in errors about a damaged disk. It explains what may be lost, and
@@ -31,6 +34,8 @@ pub enum StartError {
         link = .link.display(), target = .target.display()
     )]
     DanglingLink { link: PathBuf, target: PathBuf },
+    #[error(transparent)]
+    Unmounted(#[from] Unmounted),
     #[error(
         "{path} holds the data of another cluster (id {found:016x}, and this node is configured for {expected:016x}); name \
          this cluster's data directory, or correct the cluster's name in the configuration", path = .path.display()
@@ -74,6 +79,30 @@ pub enum StartError {
     Listen { address: std::net::SocketAddr, error: std::io::Error },
     #[error("raft can't start: {0}")]
     Raft(String),
+}
+
+/// A mount point lacks the volume for a member's data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct Unmounted {
+    pub point: PathBuf,
+    /// Whether `/etc/fstab` lists it.
+    pub is_listed: bool,
+}
+
+impl fmt::Display for Unmounted {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (proof, line) = match self.is_listed {
+            true => ("/etc/fstab lists it", "remove its line from /etc/fstab, "),
+            false => ("a member has run on a volume there", ""),
+        };
+        write!(
+            out,
+            "{} isn't mounted, although {proof}. Mount that volume. Only to do without it for good, stop the member, \
+             {line}delete {} if it exists, and start again",
+            self.point.display(),
+            self.point.join(UNMOUNTED).display()
+        )
+    }
 }
 
 fn advice_for(error: &std::io::Error) -> &'static str {

@@ -11,7 +11,10 @@ use ringfence_input::typed;
 use ringfence_listen::open_files;
 use ringfence_machine::threads;
 use ringfence_raft::{
-    Ending, Stop, check,
+    Ending,
+    StartError::Unmounted,
+    Stop, check,
+    disk::Expected,
     free_space::{enough, free_bytes, lacks_inodes},
     reclaim,
 };
@@ -21,7 +24,7 @@ use ringfence_server::{
         flags::{self, Loaded},
         keys,
     },
-    server::Server,
+    server::{Server, StartError},
 };
 use tokio::{
     runtime::Builder,
@@ -42,7 +45,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A repeat of the first signal within this time is ignored, because `timeout` and other wrappers
 /// signal both the process and its group.
 const ECHO_TIME: Duration = Duration::from_millis(500);
-/// How often the server checks whether a full disk has space again.
+/// How often the server checks whether a full disk has space again, or a volume is back.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Follows the advice for a damaged disk.
 const IN_KUBERNETES: &str =
@@ -129,7 +132,7 @@ fn ignore_hangups() {
     }
 }
 
-/// Runs the server, and restarts it when a full disk has space again.
+/// Runs the server, and restarts it when a full disk has space again, or its data is back.
 async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
     let (Ok(terminate), Ok(interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
@@ -161,9 +164,12 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
              member, move the data to a directory without quotes, spaces, ~ or $ in its name, and set data_dir to it"
         );
     }
+    let mut expected = settings.data_dir().map(|directory| Expected::at(directory));
     loop {
-        if let Some(code) = run_once(loaded, &mut signals).await {
-            return code;
+        match run_once(loaded, &mut signals, &mut expected).await {
+            Next::Exit(code) => return code,
+            Next::Restart => continue,
+            Next::AwaitSpace => {}
         }
         tokio::select! {
             biased;
@@ -176,41 +182,84 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     }
 }
 
-/// Runs the server once. Returns `None` if it stopped because the disk was full.
-async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
+/// What the program does after one run of the server.
+enum Next {
+    Exit(ExitCode),
+    Restart,
+    AwaitSpace,
+}
+
+/// Waits for the `expected` data, and runs the server once. Notes what the next run must wait for.
+async fn run_once(loaded: &Loaded, signals: &mut Signals, expected: &mut Option<Expected>) -> Next {
     let settings = &loaded.settings;
+    let start = async {
+        if let Some(expected) = &*expected {
+            wait_for_data(settings, expected).await;
+        }
+        Server::start(settings.clone()).await
+    };
     let started = tokio::select! {
         biased;
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
-            return Some(ExitCode::SUCCESS);
+            return Next::Exit(ExitCode::SUCCESS);
         }
-        started = Server::start(settings.clone()) => started,
+        started = start => started,
     };
     let server = match started {
         Ok(server) => server,
+        Err(StartError::Node(Unmounted(_))) => return Next::Restart,
         Err(error) => {
             report_error(settings, &format!("can't start: {error}"));
-            return (!error.is_full()).then_some(ExitCode::from(CANNOT_START));
+            return if error.is_full() { Next::AwaitSpace } else { Next::Exit(CANNOT_START.into()) };
         }
     };
     // Release the memory used to read or replay the state.
     ringfence_allocator::give_back();
     tracing::info!(address = %server.address(), "clients are served");
-    let code = tokio::select! {
+    let ending = tokio::select! {
         biased;
         name = signals.next() => {
             tracing::info!(signal = name, "stopping; a second signal ends the process at once");
-            Some(ExitCode::SUCCESS)
+            None
         }
         Ending { message, stop } = server.failed() => {
-            let (what, code) = if stop == Stop::Refused { ("start", CANNOT_START) } else { ("go on", CANNOT_GO_ON) };
+            let what = if stop == Stop::Refused { "start" } else { "go on" };
             report_error(settings, &format!("can't {what}: {message}"));
-            (stop != Stop::Full).then_some(ExitCode::from(code))
+            Some(stop)
         }
         never = announce(&server, loaded) => match never {},
     };
-    if stop(&server, signals).await { code } else { Some(ExitCode::FAILURE) }
+    // A volume that goes can show as any failure, and a signal may come before the member notices.
+    let looked = tokio::spawn(timeout(STOP_TIMEOUT, server.node().expected()));
+    if !stop(&server, signals).await {
+        return Next::Exit(ExitCode::FAILURE);
+    }
+    *expected = looked.await.ok().and_then(Result::ok).flatten().or(expected.take());
+    match ending {
+        None => Next::Exit(ExitCode::SUCCESS),
+        Some(_) if expected.as_ref().is_some_and(Expected::has_lost_data) => Next::Restart,
+        Some(Stop::Full) => Next::AwaitSpace,
+        Some(Stop::Refused) => Next::Exit(CANNOT_START.into()),
+        Some(Stop::Failed) => Next::Exit(CANNOT_GO_ON.into()),
+    }
+}
+
+/// Waits until the member's volumes and folders are in place, and says what is missing.
+async fn wait_for_data(settings: &Settings, expected: &Expected) {
+    let mut said = None;
+    loop {
+        let expected = expected.clone();
+        let Ok(Some(reason)) = tokio::task::spawn_blocking(move || expected.review()).await else { break };
+        if said.as_ref() != Some(&reason) {
+            report_error(settings, &format!("waiting for its data, and then starting by itself: {reason}"));
+            said = Some(reason);
+        }
+        tokio::time::sleep(DISK_POLL_INTERVAL).await;
+    }
+    if said.is_some() {
+        tracing::info!("the data is in place");
+    }
 }
 
 /// Waits until the disk has enough free space for a start. The running member then frees more.

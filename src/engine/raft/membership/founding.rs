@@ -76,7 +76,7 @@ fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) 
         Stage::Quarantined | Stage::Restored => Next::AwaitReadmission,
         _ if !silent.is_empty() => Next::Ask(silent),
         Stage::Blank => Next::Found,
-        Stage::Founding if is(Stage::Blank) || is(Stage::Restored) => Next::AwaitFounders,
+        Stage::Founding if is(Stage::Blank) || is(Stage::Restored) || is(Stage::Quarantined) => Next::AwaitFounders,
         Stage::Founding | Stage::TakesPart => Next::TakePart,
     }
 }
@@ -262,5 +262,8 @@ mod tests {
             }
         }
         assert_eq!(next(Stage::Blank, false, &BTreeMap::new()), Next::Found, "it founds alone");
+        let beside_data = BTreeMap::from([(2, Some(Stage::Quarantined)), (3, Some(Stage::Founding))]);
+        assert_eq!(next(Stage::Blank, false, &beside_data), Next::AwaitReadmission);
+        assert_eq!(next(Stage::Founding, false, &beside_data), Next::AwaitFounders);
     }
 }

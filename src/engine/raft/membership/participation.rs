@@ -121,6 +121,15 @@ impl Participation {
         stage_of(self.stage.load(Ordering::Acquire))
     }
 
+    /// Returns the stage to report to a caller that knows this instance, or 0. A returning member
+    /// is no new founder, so it tells a caller without an instance that the cluster exists.
+    pub fn stage_for(&self, instance: u64) -> Stage {
+        match self.stage() {
+            Stage::Blank if self.is_returning && instance == 0 => Stage::Quarantined,
+            stage => stage,
+        }
+    }
+
     pub fn is_new(&self) -> bool {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
     }
@@ -334,8 +343,8 @@ impl Participation {
 /// The default reason for not taking part, used until a more specific one is known.
 const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";
 /// The same for a member that repairs itself.
-const RETURNING: &str = "this member's files were damaged: it takes part once the leader has sent it everything, for which \
-    a majority without this member must run";
+const RETURNING: &str = "this member's files were damaged, missing, or those of a disk that was replaced: it takes part \
+    once the leader has sent it everything, for which a majority without this member must run";
 /// The same for a restored member.
 const RESTORED: &str = "this member was restored: it first agrees with the other members on one cluster";
 /// The reason why a quarantined member refuses calls.

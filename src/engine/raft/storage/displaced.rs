@@ -4,10 +4,7 @@ use std::{io, path::PathBuf};
 
 /// A path no longer leads to the member's own data.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{path}: {what} while this member ran. The member has changed nothing there. Start it again once the right data \
-     is in place", path = .path.display()
-)]
+#[error("{path}: {what} while this member ran. The member has changed no data there", path = .path.display())]
 pub struct Displaced {
     pub path: PathBuf,
     pub what: &'static str,

@@ -18,6 +18,7 @@ use ringfence_machine::folder::Folder;
 use super::{
     displaced::Displaced,
     paths::{EVIDENCE, LOG, LOG_COPY, Paths, SNAPSHOTS, is_half_swapped},
+    volumes,
 };
 use crate::{StartError, errors::start_error, failure::is_gone};
 
@@ -27,6 +28,8 @@ const ANOTHER: &str = "another folder has appeared there";
 pub struct Held {
     pub paths: Paths,
     pub root: Folder,
+    /// The mount points on which the folders depended when they were opened.
+    pub volumes: Vec<PathBuf>,
     log: Part,
     snapshots: Part,
 }
@@ -50,7 +53,9 @@ impl Held {
             root.sync().and_then(|()| root.rename(LOG_COPY, LOG)).and_then(|()| root.sync()).map_err(at)?;
         }
         let (log, snapshots) = (Part::open(&root, LOG)?, Part::open(&root, SNAPSHOTS)?);
-        Ok(Arc::new(Self { paths, root, log, snapshots }))
+        // A volume may have gone since the caller looked. From now on, that displaces a folder.
+        volumes::expect_mounted(&paths, &[])?;
+        Ok(Arc::new(Self { volumes: volumes::in_use(&paths), paths, root, log, snapshots }))
     }
 
     /// Checks that each path still leads to its folder. A path that can't be examined counts as
@@ -61,6 +66,14 @@ impl Held {
             Ok(found) if !self.root.is(&found) => displaced(ANOTHER),
             Err(error) if is_gone(&error) => displaced("it was deleted or moved"),
             _ => self.log.expect_in_place().and(self.snapshots.expect_in_place()),
+        }
+    }
+
+    /// Looks at the folder that was opened at this path, wherever that folder is now.
+    pub fn with_own<T>(&self, path: &Path, look: impl FnOnce(&Folder) -> T) -> Option<T> {
+        match [&self.log, &self.snapshots].into_iter().find(|part| part.path == path) {
+            Some(part) => part.folder.lock().as_deref().map(look),
+            None => Some(look(&self.root)),
         }
     }
 
@@ -83,14 +96,21 @@ impl Held {
 
     /// Returns `log`, for new files. Creates it if it is missing.
     pub fn make_log(&self) -> io::Result<Arc<Folder>> {
-        self.expect_in_place()?;
-        self.log.make(&self.root)
+        self.make(&self.log)
     }
 
     /// Like [`Held::make_log`], for `snapshots`.
     pub fn make_snapshots(&self) -> io::Result<Arc<Folder>> {
+        self.make(&self.snapshots)
+    }
+
+    fn make(&self, part: &Part) -> io::Result<Arc<Folder>> {
         self.expect_in_place()?;
-        self.snapshots.make(&self.root)
+        // A link's target may have been deleted before its volume went.
+        if part.is_missing() && volumes::in_use(&self.paths) != self.volumes {
+            return Err(io::Error::other(format!("the volume of {} isn't mounted", part.path.display())));
+        }
+        part.make(&self.root)
     }
 }
 

@@ -20,3 +20,4 @@ pub mod snapshots;
 pub mod stall;
 pub mod state_machine;
 pub mod stored_file;
+pub mod volumes;

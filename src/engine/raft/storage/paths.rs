@@ -16,8 +16,11 @@ pub const LOG_REPLACED: &str = "log.old";
 pub const MARKER: &str = "log.synced";
 pub const TAIL: &str = "log.tail";
 pub const SNAPSHOTS: &str = "snapshots";
+pub const SNAPSHOT_SUFFIX: &str = ".snapshot";
 pub const MEMBER: &str = ".member";
 pub const EVIDENCE: &str = ".damaged";
+/// The marker in a mount point whose [volume](super::volumes) has gone from under a member.
+pub const UNMOUNTED: &str = ".ringfence-unmounted";
 
 /// The names that belong to a member's data. Its other files are hidden, so that restores and
 /// earlier releases accept a directory that has only those.
@@ -35,6 +38,12 @@ pub const SNAP_PREFIX: &str = "snap.";
 /// Whether sled has made this name in a database's folder. A volume may have other files there.
 pub fn is_of_database(name: &str) -> bool {
     [DB, CONF, BLOBS].contains(&name) || name.starts_with(SNAP_PREFIX)
+}
+
+/// Whether this name shows that a member has used a data directory, a `log` or a `snapshots`.
+/// Some file servers show a `.snapshot` of their own in each folder.
+pub fn is_of_data(name: &str) -> bool {
+    [MARKER, DB].contains(&name) || (name.ends_with(SNAPSHOT_SUFFIX) && name != SNAPSHOT_SUFFIX)
 }
 
 /// Whether a release up to 0.8 has ended between the two renames with which it replaced the log.

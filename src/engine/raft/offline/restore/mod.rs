@@ -39,8 +39,9 @@ use crate::{
         backends::candidate::Candidate,
         disk::{self, directory},
         held::Held,
-        paths::{LOCK, RESTORING},
+        paths::{LOCK, Paths, RESTORING},
         snapshots::{files::RealFiles, format},
+        volumes,
     },
 };
 
@@ -224,6 +225,7 @@ struct Begun<'a> {
 impl<'a> Begun<'a> {
     fn in_directory(directory: &'a Path) -> Result<Self, RestoreError> {
         let at = |error| StartError::Io { path: directory.to_owned(), error };
+        volumes::expect_mounted(&Paths::new(directory), &[]).map_err(StartError::from)?;
         let made = directory::create(directory).map_err(at)?;
         let marker = directory.join(RESTORING);
         let marked = !marker.try_exists().map_err(at)?;
@@ -278,7 +280,9 @@ fn take_back(directory: &Path, made: &[PathBuf], marked: bool) {
 /// that ended before it wrote anything.
 fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
     let (own, other) = directory::contents(path).map_err(|error| StartError::Io { path: path.to_owned(), error })?;
-    let written = own.iter().find(|name| ![RESTORING, LOCK].contains(name));
+    // `log` and `snapshots` may be fresh volumes of their own.
+    let is_fresh = |name: &str| marked && directory::is_fresh(&path.join(name));
+    let written = own.iter().find(|name| ![RESTORING, LOCK].contains(name) && !is_fresh(name));
     if written.is_some() && !marked {
         return Err(StartError::HalfRestored { path: path.to_owned() }.into());
     }

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use crate::storage::{
     backends::rules::{Rule, kept},
-    paths::{OWN, Paths},
+    paths::{OWN, Paths, READY},
 };
 
 /// The names of files and directories that may already exist on a fresh volume. Hidden files are
@@ -106,6 +106,11 @@ pub fn contents(path: &Path) -> io::Result<(Vec<&'static str>, Option<String>)> 
         }
     }
     Ok((own, other))
+}
+
+/// Whether this is a folder with no other names than a fresh volume has.
+pub fn is_fresh(path: &Path) -> bool {
+    !path.join(READY).exists() && contents(path).is_ok_and(|(own, other)| own.is_empty() && other.is_none())
 }
 
 /// If root created any of the member's files, makes the directory's owner the owner of those files

@@ -43,6 +43,13 @@ pub enum Place {
 }
 
 impl Place {
+    pub fn held(&self) -> Option<&Arc<Held>> {
+        match self {
+            Self::Directory(held) => Some(held),
+            Self::Memory(_) => None,
+        }
+    }
+
     pub fn home(&self) -> Arc<dyn Home> {
         match self {
             Self::Directory(held) => held.clone(),

@@ -27,17 +27,20 @@ use super::{
     },
     snapshots::Snapshots,
     stall::Stall,
+    volumes,
 };
 use crate::{DataPlace, NodeSettings, StartError, errors::start_error, failure::Failure};
 
 pub mod directory;
 pub(crate) mod examination;
+mod expected;
 pub(crate) mod misplaced;
 pub(crate) mod verdict;
 
 pub use super::backends::recovery::stay_if_recovering;
 pub use examination::FORMAT;
 use examination::{Examined, Place, examine, expect_one_instance, expect_own};
+pub use expected::Expected;
 
 /// An open disk. Clones share it.
 #[derive(Clone)]
@@ -53,6 +56,8 @@ pub struct Disk {
     /// The directory's lock file. A node takes it out, so that its tasks' clones don't hold it.
     pub lock: Option<Arc<File>>,
     pub(crate) home: Arc<dyn Home>,
+    /// `None` for a disk in memory.
+    held: Option<Arc<Held>>,
     /// Set if the member has started on damaged files.
     pub(crate) repair: Option<Arc<Repair>>,
 }
@@ -71,6 +76,12 @@ impl Disk {
     pub(crate) async fn follow_snapshot(&self) {
         self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
         self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
+    }
+
+    /// Returns what the member's next start must wait for; `None` for a disk in memory. This call
+    /// blocks.
+    pub(crate) fn expected(&self) -> Option<Expected> {
+        Some(Expected::after(self.held.as_ref()?, &self.identity.member_file))
     }
 
     /// Returns the repair, for as long as the damaged files are in their place.
@@ -101,12 +112,13 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress)
     snapshots.replace_through(growth.clone());
     let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
     let identity = StoredIdentity::new(identity, log.clone(), member_file);
-    Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock, home, repair })
+    Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock, home, held: place.held().cloned(), repair })
 }
 
 /// Creates and locks the directory, and refuses one that nobody should read yet.
 fn enter(paths: &Paths) -> Result<File, StartError> {
     let at = |error| start_error(&paths.directory, error);
+    volumes::expect_mounted(paths, &[])?;
     directory::make(&paths.directory).map_err(at)?;
     let lock = lock(&paths.directory)?;
     directory::give_to_owner(&paths.lock()).map_err(at)?;

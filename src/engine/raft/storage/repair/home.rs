@@ -86,13 +86,7 @@ impl Home for Held {
     }
 
     fn write_member_file(&self, bytes: Option<&[u8]>) -> io::Result<()> {
-        if let Some(bytes) = bytes {
-            write_new(&self.root, MEMBER_DRAFT, bytes)?;
-            self.root.rename(MEMBER_DRAFT, MEMBER)?;
-        } else {
-            self.root.remove(MEMBER)?;
-        }
-        self.root.sync()
+        write_member_file(&self.root, bytes)
     }
 
     fn evidence(&self) -> io::Result<Option<Vec<String>>> {
@@ -141,6 +135,17 @@ impl Home for Held {
         give_all_to_owner(&self.paths.directory)?;
         Ok((Arc::new(log), Arc::new(snapshots)))
     }
+}
+
+/// Like [`Home::write_member_file`], in any folder.
+pub fn write_member_file(root: &Folder, bytes: Option<&[u8]>) -> io::Result<()> {
+    if let Some(bytes) = bytes {
+        write_new(root, MEMBER_DRAFT, bytes)?;
+        root.rename(MEMBER_DRAFT, MEMBER)?;
+    } else {
+        root.remove(MEMBER)?;
+    }
+    root.sync()
 }
 
 fn write_new(folder: &Folder, name: &str, bytes: &[u8]) -> io::Result<()> {

@@ -93,6 +93,13 @@ impl MemberFile {
         self.write(&mut state)
     }
 
+    /// Returns the file for an empty directory that stands in for this member's. A start there goes
+    /// on as after a repair's move: it founds no cluster, and enters no other.
+    pub fn of_empty_directory(&self) -> Option<Vec<u8>> {
+        let repair = Some(pb::Repair { step: Step::Moved.into(), ..pb::Repair::default() });
+        encode(&pb::MemberFile { repair, quarantined: false, ..self.state.lock().wanted.clone() })
+    }
+
     /// Checks that the disk has no sound file of another member. That shows that an operator has
     /// copied a directory over this one, even if this member has since written into the copy's log.
     pub fn expect_own(&self) -> Result<(), Displaced> {
@@ -139,11 +146,14 @@ impl MemberFile {
     }
 
     fn write(&self, state: &mut State) -> io::Result<()> {
-        let bytes = contents(&state.wanted).map(|file| [MAGIC, &seal(MAGIC, &file.encode_to_vec())].concat());
-        let written = self.home.write_member_file(bytes.as_deref());
+        let written = self.home.write_member_file(encode(&state.wanted).as_deref());
         state.is_written = written.is_ok();
         written
     }
+}
+
+fn encode(wanted: &pb::MemberFile) -> Option<Vec<u8>> {
+    contents(wanted).map(|file| [MAGIC, &seal(MAGIC, &file.encode_to_vec())].concat())
 }
 
 /// A member that doesn't know its cluster's instance can't repair itself, and has no file.

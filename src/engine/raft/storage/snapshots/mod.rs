@@ -49,7 +49,7 @@ const RECORD_BYTES: u64 = 64;
 const UNFINISHED: &str = ".tmp";
 /// The suffix of damaged snapshots that were set aside.
 pub const DAMAGED: &str = ".damaged";
-pub const SUFFIX: &str = ".snapshot";
+pub const SUFFIX: &str = super::paths::SNAPSHOT_SUFFIX;
 
 /// The snapshots that are damaged, or that the disk has failed to read, the newest first.
 pub type Skipped = Vec<(String, io::Error)>;
