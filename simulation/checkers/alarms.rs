@@ -1,6 +1,6 @@
 //! As long as all faults are of kinds that the guarantees cover, no member is quarantined, diverges
 //! from its leader, or loses entries that it has acknowledged. A member raises the alarm about a
-//! second cluster only if such a cluster exists. A disk that was replaced may be quarantined.
+//! second cluster only if such a cluster exists.
 
 use super::{Findings, facts::Facts};
 
@@ -10,7 +10,7 @@ const NEVER: [&str; 3] = ["quarantined", "differs", "log_reverted"];
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let history = facts.history;
-    for health in history.health.iter().filter(|health| !health.is_on_former_disk) {
+    for health in &history.health {
         findings.judged("alarms");
         let has_twin = || history.faults.iter().any(|fault| fault.kind == "twin" && fault.at <= health.at);
         for (kind, message) in &health.alarms {

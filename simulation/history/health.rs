@@ -16,6 +16,4 @@ pub struct Health {
     /// The leader that this server follows, if the server belongs to a second cluster but the
     /// leader belongs to the first.
     pub follows_foreign: Option<Server>,
-    /// True if the server runs on a disk that was replaced.
-    pub is_on_former_disk: bool,
 }

@@ -1,7 +1,8 @@
 //! A member is readmitted with an empty disk. Another member goes down at once, and misses a lock.
 //! After a power cut, that member starts first, together with the disk that was replaced.
 //!
-//! The two must not grant the lock again. The member works again once it has its newest disk.
+//! The two must not grant the lock again. The member keeps its files until the third one is back,
+//! and then returns by itself.
 
 use std::time::Duration;
 
@@ -30,7 +31,6 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let guard = world.on_client(HOLDER, hold(vec![whole], "lock", TTL)).await?;
 
     world.kill(whole, Kept::Nothing);
-    let newest = world.take_disk(replaced);
     world.return_disk(replaced, &former, Setup::FormerDisk);
     world.boot(replaced);
     world.boot(lagging);
@@ -38,12 +38,20 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     if world.on_client(ABOVE, take).await? {
         return Err("the lock has two owners, because a replaced disk counted for a majority".to_owned());
     }
-    alarm(&world, replaced, AlarmKind::Quarantined).await?;
+    let has_ended = || world.failure(replaced).is_some_and(|why| why.contains("disk that was replaced"));
+    until_true("the end of the member on its former disk", has_ended).await?;
 
-    world.return_disk(replaced, &newest, Setup::Member);
+    // The real program restarts its member by itself.
+    world.damage_disk(replaced, |_| ());
+    world.reconfigure(replaced, Setup::Member);
     world.boot(replaced);
-    world.on_client(ABOVE, agreed(vec![replaced, lagging], whole)).await?;
+    alarm(&world, replaced, AlarmKind::Damaged).await?;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    if world.takes_part(replaced) || world.disk(replaced).is_none_or(|disk| disk.logs_moved_aside() > 0) {
+        return Err("the former disk's files have moved without a barrier".to_owned());
+    }
     world.boot(whole);
+    alarm(&world, replaced, AlarmKind::Repaired).await?;
     world.on_client(HOLDER, async move { guard.release().await.map_err(said) }).await?;
     world.on_client(ABOVE, same_state(all)).await
 }

@@ -148,8 +148,8 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "former-disk",
-        about: "a replaced disk returns beside a member that has missed a lock, and the two elect no leader",
-        plan: three_servers,
+        about: "a replaced disk returns beside a member that has missed a lock, the two elect no leader, and it is repaired",
+        plan: repairing,
         script: |world| Box::pin(former_disk::script(world)),
     },
     Scenario {

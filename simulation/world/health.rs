@@ -28,7 +28,6 @@ impl World {
                 is_ready: !is_foreign && !is_asked_to_stop && server.ready().now_or_never().is_some(),
                 alarms: status.alarms.into_iter().map(|alarm| (alarm.kind.name(), alarm.message)).collect(),
                 follows_foreign: server.node().leadership().leader.filter(|leader| *leader != id && self.is_twin(id)),
-                is_on_former_disk: self.is_on_former_disk(id),
                 ..Health::default()
             });
             tokio::time::sleep(Duration::from_nanos(SAMPLE_INTERVAL)).await;

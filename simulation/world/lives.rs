@@ -415,7 +415,10 @@ impl World {
     fn exited(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {
-            let excused = self.server(id, |server| server.excused || server.rotten || server.damaged) == Some(true);
+            let has_reason = |server: &mut ServerMachine| {
+                server.excused || server.rotten || server.damaged || server.setup == Setup::FormerDisk
+            };
+            let excused = self.server(id, has_reason) == Some(true);
             let failure = Failure { at: self.recorder().now(), server: id, why: why.clone(), excused };
             self.recorder().add(|history| history.failures.push(failure));
         }

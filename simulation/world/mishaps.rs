@@ -103,10 +103,6 @@ impl World {
         }
     }
 
-    pub(super) fn is_on_former_disk(&self, id: u64) -> bool {
-        self.inner().servers.get(&id).is_some_and(|server| server.setup == Setup::FormerDisk)
-    }
-
     /// Ends a server's process, and deletes some of the server's files. The server is then allowed
     /// to refuse to start.
     pub fn damage_disk(&self, id: u64, damage: fn(&MemoryDisk)) {

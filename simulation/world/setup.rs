@@ -16,7 +16,8 @@ pub enum Setup {
     /// The server belongs to the world's cluster.
     #[default]
     Member,
-    /// The server runs on a disk that was replaced. The members reach it, but clients don't.
+    /// The server runs on a disk that was replaced. The members reach it, but clients don't. It
+    /// ends when it learns of the replacement, and repairs itself only as a [`Setup::Member`].
     FormerDisk,
     /// The server has a member's configuration, but its disk isn't part of the cluster's history.
     Stranger,
@@ -47,6 +48,7 @@ impl Setup {
         if !matches!(self, Self::Restored { .. }) {
             settings.members = vec![member(id)];
         }
+        settings.node.self_repair &= self != Self::FormerDisk;
         settings.zookeeper.listen = None;
         settings.redis.listen = None;
         if matches!(self, Self::FormerDisk | Self::HiddenTwin | Self::Twin { serves_clients: false }) {

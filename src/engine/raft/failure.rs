@@ -21,6 +21,8 @@ pub enum Stop {
     Full,
     /// The node has started on damaged files, and can't repair itself.
     Refused,
+    /// The node runs on a disk that was replaced. Its next start repairs that disk.
+    Replaced,
 }
 
 /// Holds the node's first fatal error, and wakes the tasks that are waiting for the node to fail.

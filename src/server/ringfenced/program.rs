@@ -132,7 +132,8 @@ fn ignore_hangups() {
     }
 }
 
-/// Runs the server, and restarts it when a full disk has space again, or its data is back.
+/// Runs the server, and restarts it when a full disk has space again, when its data is back, or to
+/// repair a former disk.
 async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
     let (Ok(terminate), Ok(interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
@@ -239,6 +240,7 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals, expected: &mut Option<
     match ending {
         None => Next::Exit(ExitCode::SUCCESS),
         Some(_) if expected.as_ref().is_some_and(Expected::has_lost_data) => Next::Restart,
+        Some(Stop::Replaced) => Next::Restart,
         Some(Stop::Full) => Next::AwaitSpace,
         Some(Stop::Refused) => Next::Exit(CANNOT_START.into()),
         Some(Stop::Failed) => Next::Exit(CANNOT_GO_ON.into()),

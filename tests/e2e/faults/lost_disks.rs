@@ -150,6 +150,7 @@ async fn a_replaced_disk_and_a_member_that_missed_a_write_are_no_majority() {
     until("member 2 to have data", async || cluster.raw(2).get("k").await).await;
     let data = cluster.node(2).data();
     let (former, newest) = (data.with_extension("former"), data.with_extension("newest"));
+    until("member 2 to know its cluster", async || std::fs::metadata(data.join(".member"))).await;
     cluster.node(2).kill().await.unwrap();
     std::fs::rename(data, &former).unwrap();
     cluster.node(2).spawn().unwrap();
@@ -170,6 +171,71 @@ async fn a_replaced_disk_and_a_member_that_missed_a_write_are_no_majority() {
     cluster.node(2).spawn().unwrap();
     let found = until("the newest disk to count", async || cluster.raw(3).get("k").await).await;
     assert_eq!(found.as_deref(), Some("acknowledged"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_returns_from_each_former_folder_and_keeps_the_days_repair() {
+    let builder = TestCluster::steady(3).setting("snapshot_entries", 100).setting("keep_entries", 0);
+    let cluster = TestCluster::of(builder).await;
+    let (leader, id) = (cluster.leader().await, cluster.follower().await);
+    let node = cluster.node(id);
+    let former = node.data().with_extension("former");
+    let expect_return = async |value: &str| {
+        cluster.raw(leader).put("k", value).await.unwrap();
+        node.spawn().unwrap();
+        assert_eq!(until("the member", async || cluster.raw(id).get("k").await).await.as_deref(), Some(value));
+        node.kill().await.unwrap();
+    };
+    while cluster.raw(id).status().await.unwrap().purged_index == 0 {
+        cluster.raw(leader).put("filler", "v").await.unwrap();
+    }
+    node.kill().await.unwrap();
+    for folder in [node.data().to_owned(), node.data().join("log"), node.data().join("snapshots")] {
+        std::fs::rename(&folder, &former).and_then(|()| std::fs::create_dir(&folder)).unwrap();
+        expect_return("on the bare folder").await;
+        std::fs::remove_dir_all(&folder).and_then(|()| std::fs::rename(&former, &folder)).unwrap();
+        expect_return("on the former folder").await;
+    }
+    std::fs::remove_file(node.data().join("log.synced")).unwrap();
+    expect_return("on damage").await;
+    assert_eq!(std::fs::read_dir(node.data().join(".damaged")).unwrap().count(), 6);
+}
+
+/// Takes a running member's directory away, and leaves an empty one. Returns its new place.
+async fn displace(cluster: &TestCluster, id: u64) -> std::path::PathBuf {
+    let data = cluster.node(id).data();
+    let away = data.with_extension("away");
+    until("the member to know its cluster", async || std::fs::metadata(data.join(".member"))).await;
+    std::fs::rename(data, &away).and_then(|()| std::fs::create_dir(data)).unwrap();
+    cluster.until_logged(id, "waiting for its data").await;
+    until("the marker", async || std::fs::metadata(data.join(".member"))).await;
+    away
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_waits_for_its_folder_and_then_starts_by_itself() {
+    let (cluster, mut client) = TestCluster::single().await;
+    client.put("k", "acknowledged").await.unwrap();
+    let (away, data) = (displace(&cluster, 1).await, cluster.node(1).data());
+    assert!(cluster.raw(1).status().await.is_err() && !data.join("log").exists());
+    std::fs::rename(data, data.with_extension("bare")).and_then(|()| std::fs::rename(away, data)).unwrap();
+    assert_eq!(until("the member", async || cluster.raw(1).get("k").await).await.as_deref(), Some("acknowledged"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_marker_keeps_all_members_from_founding() {
+    let cluster = TestCluster::start(3).await;
+    until("a write", async || cluster.raw(1).put("k", "acknowledged").await).await;
+    displace(&cluster, 1).await;
+    cluster.kill([1, 2, 3]).await;
+    for id in [2, 3] {
+        std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
+    }
+    cluster.spawn([1, 2, 3]);
+    cluster.until_waits_for(1, "missing").await;
+    for id in [2, 3] {
+        cluster.until_waits_for(id, "its cluster exists").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

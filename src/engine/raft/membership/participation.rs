@@ -202,6 +202,14 @@ impl Participation {
         !self.has_diverged.load(Ordering::Acquire) && self.stage() != Stage::Quarantined
     }
 
+    /// Quarantines the member at once for this reason, but only until it restarts.
+    pub fn withdraw(&self, reason: &str) {
+        if self.stage() != Stage::Quarantined {
+            *self.quarantine_reason.lock() = Some(reason.to_owned());
+            self.set(Stage::Quarantined);
+        }
+    }
+
     /// Quarantines the member at once for this reason, and stores that in the background.
     pub fn quarantine_for(self: &Arc<Self>, reason: String, since: SystemTime) {
         *self.quarantine_reason.lock() = Some(reason);

@@ -4,6 +4,9 @@
 //! a [readmission](crate::membership::readmission) makes a record of the new disk, and a majority
 //! stores that record before the new disk takes part. docs/decisions/lost-disks.md has the reasons.
 //!
+//! A member that learns that its own disk was replaced stores that record, and ends. Its next start
+//! finds the record, and [repairs](crate::storage::repair) the disk like a damaged one.
+//!
 //! [`crate::storage::disk_records`] holds the records, and recognizes a replaced disk.
 //! A member exchanges its records with each other member once after its start, and again when they
 //! change. So a cluster at rest sends nothing.
@@ -19,8 +22,13 @@ use openraft_rt::AsyncRuntime;
 use ringfence_consensus::Member;
 use ringfence_proto::storage::DiskRecord;
 
-use super::{participation::Stage, parts::Parts};
-use crate::{handle::membership, majority::has_majorities, runtime::Runtime};
+use super::{participation::Stage, parts::Parts, sender_check::REPLACED};
+use crate::{
+    failure::{Ending, Stop},
+    handle::membership,
+    majority::has_majorities,
+    runtime::Runtime,
+};
 
 /// The pause before the next attempt to reach the members that may lack a record.
 const RETRY_EVERY: Duration = Duration::from_millis(500);
@@ -36,10 +44,20 @@ impl Parts {
                 if self.participation.stage() == Stage::TakesPart && self.admission.disks.store().await.is_ok() {
                     self.share_news(&mut sent).await;
                 }
+                if self.has_withdrawn().await && self.admission.disks.store().await.is_ok() {
+                    self.failure.end(Ending { message: REPLACED.to_owned(), stop: Stop::Replaced });
+                }
                 Runtime::sleep(RETRY_EVERY).await;
             };
             let Some(()) = self.stopping.run(round).await else { return };
         }
+    }
+
+    /// Whether this member has learnt in this run that its disk was replaced.
+    async fn has_withdrawn(&self) -> bool {
+        self.participation.stage() == Stage::Quarantined
+            && self.admission.disks.is_own_replaced()
+            && self.disk.identity.get().await.quarantined_wall_ms == 0
     }
 
     /// Makes a record durable on a majority of the voters, not counting the record's member.

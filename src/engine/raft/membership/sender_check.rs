@@ -23,6 +23,10 @@ use crate::{
 /// last contact with it. Members contact each other twice a second.
 const ALARM_LASTS: Duration = Duration::from_secs(10);
 
+/// The reason why a member on its former disk refuses calls, and ends.
+pub const REPLACED: &str = "this member runs on a disk that was replaced, and lacks what it has acknowledged since. Its \
+    next start keeps these files in .damaged, and gets everything from the leader";
+
 /// Checks the senders of messages.
 pub struct Admission {
     /// The cluster id that requests must carry.
@@ -94,7 +98,7 @@ impl Admission {
         sender.instance == 0 && self.instance.get() != 0
     }
 
-    /// Merges another member's records, and quarantines this member if its disk was replaced. A
+    /// Merges another member's records, and sets this member apart if its disk was replaced. A
     /// member that awaits readmission ignores them, because its disk is about to become the newest.
     pub fn learn_disks(&self, records: &[DiskRecord]) {
         if !matches!(self.participation.stage(), Stage::TakesPart | Stage::Founding) {
@@ -102,10 +106,7 @@ impl Admission {
         }
         self.disks.merge(records);
         if self.disks.is_own_replaced() {
-            self.quarantine(
-                "it runs on a disk that was replaced, and lacks what the member has acknowledged since. It neither serves \
-                 nor votes. Stop it, and start it on its newest data directory or an empty one",
-            );
+            self.participation.withdraw(REPLACED);
         }
     }
 

@@ -12,7 +12,7 @@ use ringfence_proto::storage::DiskRecord;
 
 use super::{
     disk::Disk,
-    identity::{StoredIdentity, random_id},
+    identity::{StoredIdentity, random_id, replaces, since},
     log_store::LogStore,
     snapshots::Snapshots,
 };
@@ -28,17 +28,6 @@ pub struct DiskRecords {
     identity: StoredIdentity,
     log: LogStore,
     snapshots: Snapshots,
-}
-
-fn since(record: &DiskRecord) -> Option<LogId> {
-    record.since.as_ref().map(codec::log_id_from)
-}
-
-/// Whether `record` replaces the disk with this id, whose log ends at `end`.
-fn replaces(record: &DiskRecord, disk: u64, end: impl FnOnce() -> Option<LogId>) -> bool {
-    #[cfg(madsim)]
-    ringfence_probes::plant!(ReplacedDiskVotes => return false);
-    (disk == 0 || disk != record.disk) && end() < since(record)
 }
 
 impl DiskRecords {

@@ -9,15 +9,30 @@ use std::{
     },
 };
 
-use ringfence_proto::storage::Identity;
+use ringfence_proto::storage::{DiskRecord, Identity};
 use tokio::sync::Mutex;
 
 use super::{log_store::LogStore, repair::member_file::MemberFile};
-use crate::types::StoredMembership;
+use crate::{
+    codec,
+    types::{LogId, StoredMembership},
+};
 
 /// Draws an id, which is never 0.
 pub fn random_id() -> u64 {
     rand::random_range(1..=u64::MAX)
+}
+
+/// Returns the committed entry that the earlier disks of the record's member lack.
+pub fn since(record: &DiskRecord) -> Option<LogId> {
+    record.since.as_ref().map(codec::log_id_from)
+}
+
+/// Whether `record` replaces the disk with this id, whose log ends at `end`.
+pub fn replaces(record: &DiskRecord, disk: u64, end: impl FnOnce() -> Option<LogId>) -> bool {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(ReplacedDiskVotes => return false);
+    (disk == 0 || disk != record.disk) && end() < since(record)
 }
 
 /// The stored instance id, readable without locking. Clones share the value.

@@ -17,24 +17,29 @@ use crate::{
     MemoryDisk, NodeSettings, StartError,
     errors::start_error,
     storage::{
-        backends::{Flaw, LogEngine, Mark, ReadLog, candidate::Candidate, layout, memory::Handle},
+        backends::{
+            Flaw, LogEngine, Mark, ReadLog, candidate::Candidate, layout, memory::Handle, reader::salvage::Salvaged,
+        },
         held::Held,
+        identity::replaces,
         log_store::scan::{self, Scan},
         paths::Paths,
         progress::Progress,
-        repair::home::Home,
+        repair::{home::Home, rules::Cause},
         snapshots::{
             Snapshots,
             files::{Files, RealFiles},
             format,
         },
     },
+    types::LogId,
 };
 
 /// The newest format of a data directory.
 pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 /// How often a start reads a directory whose readings differ.
 const READINGS_MAX: usize = 3;
+const REPLACED: &str = "it is a disk that was replaced, and lacks what the member has acknowledged since";
 
 /// A member's disk, which this process has to itself.
 pub enum Place {
@@ -47,6 +52,22 @@ impl Place {
         match self {
             Self::Directory(held) => Some(held),
             Self::Memory(_) => None,
+        }
+    }
+
+    /// Tells a folder that is absent or outdated, as after a late mount, from damage.
+    pub fn cause_of(&self, flaw: &Flaw) -> Cause {
+        let is_mixed_up = |paths: &Paths| {
+            let log = paths.log().folder;
+            // A snapshot that can't be read has a flaw under its own name.
+            flaw.file == paths.snapshots()
+                || !log.exists()
+                || directory::is_fresh(&log)
+                || Salvaged::is_of_other_log(paths)
+        };
+        match flaw.what == REPLACED || self.held().is_some_and(|held| is_mixed_up(&held.paths)) {
+            true => Cause::WrongFolder,
+            false => Cause::Damage,
         }
     }
 
@@ -168,7 +189,8 @@ fn read_once(
     expect_one_instance(instance, identity.as_ref().map_or(0, |identity| identity.instance), paths.snapshots())?;
     let flaw = |(name, error): &(String, io::Error)| Flaw::new(&paths.snapshots().join(name), &error.to_string());
     let unreadable: Vec<Flaw> = skipped.iter().map(flaw).collect();
-    let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
+    let last_covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id);
+    let covered = last_covered.map(|last| last.index);
     let contents = Contents { identity: identity.as_ref(), log: &scan, covered, unreadable: unreadable.first() };
     match contents.verdict(path) {
         Verdict::Refused(flaw) => {
@@ -180,10 +202,21 @@ fn read_once(
         Verdict::Empty if matches!(log, Log::Directory(..)) => misplaced::expect_none(path, founds)?,
         Verdict::Empty | Verdict::Whole => {}
     }
+    if identity.as_ref().is_some_and(|identity| is_replaced(identity, scan.last.or(scan.purged).max(last_covered))) {
+        return Err(Flaw::new(path, REPLACED).into());
+    }
     for flaw in unreadable {
         tracing::warn!(%flaw, "a snapshot can't be used; the one before it and the log after that are used");
     }
     Ok(Examined { log, identity, scan, snapshots })
+}
+
+/// Whether a member has learnt that another disk has replaced this one, whose log ends at `end`. A
+/// quarantined member's files stay as they are.
+fn is_replaced(identity: &pb::Identity, end: Option<LogId>) -> bool {
+    let record = identity.disks.iter().find(|record| record.node == identity.node);
+    let may_vote = (identity.takes_part || identity.founding) && identity.quarantined_wall_ms == 0;
+    may_vote && record.is_some_and(|record| replaces(record, identity.disk, || end))
 }
 
 fn in_log(paths: &Paths, error: io::Error) -> StartError {

@@ -148,7 +148,7 @@ fn open_contents(
     let founds = !settings.joins && returning.is_none();
     let Examined { log, identity, scan, snapshots } = match examine(settings, place, founds, progress) {
         Ok(examined) => examined,
-        Err(error) => return begin_repair(settings, home, stored, error.flaw().ok_or(error)?),
+        Err(error) => return begin_repair(settings, place, stored, error.flaw().ok_or(error)?),
     };
     // Without the member file, an interrupted repair looks like an empty disk.
     if let Err(error) = stored
@@ -171,10 +171,11 @@ fn open_contents(
 /// Returns an empty disk in memory, on which the member waits for its readmission.
 fn begin_repair(
     settings: &NodeSettings,
-    home: &Arc<dyn Home>,
+    place: &Place,
     stored: io::Result<Option<pb::MemberFile>>,
     flaw: Flaw,
 ) -> Result<Opened, StartError> {
+    let home = place.home();
     let paths = home.paths();
     let at = |error| start_error(&paths.directory, error);
     let refused = |refusal| waiting::refused(&flaw, &refusal);
@@ -197,7 +198,7 @@ fn begin_repair(
     }
     #[cfg(madsim)]
     ringfence_probes::plant!(AnyInstanceRepairs => let identity = pb::Identity { instance: 0, ..identity });
-    let repair = Repair::begin(home.clone(), file, flaw.clone()).map_err(at)?.map_err(refused)?;
+    let repair = Repair::begin(home, file, flaw.clone(), place.cause_of(&flaw)).map_err(at)?.map_err(refused)?;
     let identity = write_identity(&*repair.standby, identity).map_err(at)?;
     let (snapshots, _) = Snapshots::open(repair.standby.clone(), settings.cluster, &Progress::default()).map_err(at)?;
     let engine = repair.standby.clone();

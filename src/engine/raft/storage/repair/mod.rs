@@ -1,4 +1,5 @@
-//! Lets a member that starts on damaged files return as an empty one would.
+//! Lets a member that starts on damaged files return as an empty one would. A disk that was
+//! [replaced](crate::membership::replaced) counts as such files.
 //!
 //! The member runs on an empty disk in memory, the [`standby`], and waits for its
 //! [readmission](crate::membership::readmission). The leader sends a snapshot only after its

@@ -16,6 +16,15 @@ use crate::{
 /// A disk that is damaged again within this time is dying, and repairs would only fill it.
 pub const PAUSE: Duration = Duration::from_secs(24 * 3600);
 
+/// Why a member's files need a repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Damage,
+    /// The directory is a former disk, or `log` or `snapshots` is absent or outdated. That is no
+    /// sign of a dying disk, so [`PAUSE`] neither holds this repair back nor begins with it.
+    WrongFolder,
+}
+
 /// The reason why a member doesn't repair itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -53,17 +62,24 @@ pub struct AtStart<'a> {
     /// The folders in `.damaged`.
     pub evidence: &'a [String],
     pub wall_ms: u64,
+    pub cause: Cause,
 }
 
 impl AtStart<'_> {
+    /// Returns the time of the last repair of damage, unless an operator has deleted the evidence.
+    pub fn damage_wall_ms(&self) -> Option<u64> {
+        let repair = self.file.repair.as_ref().filter(|repair| self.evidence.contains(&repair.folder));
+        repair.map(|repair| repair.wall_ms).filter(|wall_ms| *wall_ms != 0)
+    }
+
     /// Checks that the member may wait for its readmission.
     pub fn allows_waiting(&self) -> Result<(), Refusal> {
-        let Self { file, evidence, wall_ms } = *self;
+        let Self { file, wall_ms, cause, .. } = *self;
         // The clock may have been set back.
-        let is_recent = |repair: &&pb::Repair| u128::from(wall_ms.abs_diff(repair.wall_ms)) < PAUSE.as_millis();
-        let recent = file.repair.as_ref().filter(is_recent).filter(|repair| evidence.contains(&repair.folder));
+        let is_recent = |then: &u64| u128::from(wall_ms.abs_diff(*then)) < PAUSE.as_millis();
+        let recent = self.damage_wall_ms().filter(is_recent).filter(|_| cause == Cause::Damage);
         #[cfg(madsim)]
-        plant!(RepairLoops => let recent = None::<&pb::Repair>);
+        plant!(RepairLoops => let recent = None::<u64>);
         #[cfg(madsim)]
         plant!(QuarantineRepaired if file.quarantined => return Ok(()));
         match () {
@@ -128,7 +144,7 @@ mod tests {
 
     fn at_start(file: &pb::MemberFile, evidence: &[&str], wall_ms: u64) -> Result<(), Refusal> {
         let evidence: Vec<String> = evidence.iter().map(|name| (*name).to_owned()).collect();
-        AtStart { file, evidence: &evidence, wall_ms }.allows_waiting()
+        AtStart { file, evidence: &evidence, wall_ms, cause: Cause::Damage }.allows_waiting()
     }
 
     #[test]
@@ -156,6 +172,9 @@ mod tests {
             assert_eq!(at_start(&file, &["another"], wall_ms), Ok(()));
         }
         assert_eq!(at_start(&file, &["first"], 6 * DAY_MS), Ok(()));
+        let evidence = &["first".to_owned()];
+        let late_mount = AtStart { file: &file, evidence, wall_ms: 5 * DAY_MS, cause: Cause::WrongFolder };
+        assert_eq!((late_mount.allows_waiting(), late_mount.damage_wall_ms()), (Ok(()), Some(5 * DAY_MS)));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{
     home::{Home, folder_name},
     member_file::{self, MemberFile},
-    rules::{self, AtStart, Refusal},
+    rules::{self, AtStart, Cause, Refusal},
     standby::Standby,
 };
 use crate::{
@@ -43,6 +43,8 @@ pub struct Repair {
     file: pb::MemberFile,
     /// The last entry that the damaged files show as committed.
     committed: Option<LogId>,
+    /// The time that the member file keeps for the last repair of damage; `None` if this is one.
+    earlier_wall_ms: Option<u64>,
     is_waiting: AtomicBool,
     /// Held while the files move.
     moving: Mutex<()>,
@@ -55,11 +57,18 @@ impl Repair {
     ///
     /// # Errors
     /// The outer error is the disk's.
-    pub fn begin(home: Arc<dyn Home>, file: pb::MemberFile, flaw: Flaw) -> io::Result<Result<Self, Refusal>> {
+    pub fn begin(
+        home: Arc<dyn Home>,
+        file: pb::MemberFile,
+        flaw: Flaw,
+        cause: Cause,
+    ) -> io::Result<Result<Self, Refusal>> {
         let evidence = home.evidence()?.unwrap_or_default();
-        if let Err(refusal) = (AtStart { file: &file, evidence: &evidence, wall_ms: wall_ms() }).allows_waiting() {
+        let start = AtStart { file: &file, evidence: &evidence, wall_ms: wall_ms(), cause };
+        if let Err(refusal) = start.allows_waiting() {
             return Ok(Err(refusal));
         }
+        let earlier_wall_ms = (cause == Cause::WrongFolder).then(|| start.damage_wall_ms().unwrap_or(0));
         if !home.is_movable()? {
             return Ok(Err(Refusal::NotMovable));
         }
@@ -72,6 +81,7 @@ impl Repair {
             home,
             file,
             committed: marked.map(|id| codec::log_id_from(&id)).chain(covered).max(),
+            earlier_wall_ms,
             is_waiting: AtomicBool::new(true),
             moving: Mutex::default(),
             deadline: Mutex::new((None, Refusal::NoBarrier)),
@@ -153,7 +163,8 @@ impl Repair {
         member_file.expect_own()?;
         let folder = folder_name(SystemTime::now(), &self.home.evidence()?.unwrap_or_default());
         self.home.begin_evidence(&folder, &self.flaw.to_string())?;
-        let repair = pb::Repair { step: Step::Moving.into(), folder, wall_ms: wall_ms() };
+        let repair =
+            pb::Repair { step: Step::Moving.into(), folder, wall_ms: self.earlier_wall_ms.unwrap_or_else(wall_ms) };
         #[cfg(madsim)]
         ringfence_probes::plant!(FilesMoveBeforeNote => self.home.move_aside(&repair.folder)?);
         member_file.note_repair(repair.clone())?;

@@ -13,6 +13,7 @@ fn waiting(directory: &std::path::Path) -> Repair {
         home: Held::open(directory).unwrap(),
         file: pb::MemberFile { voters_since: Some(codec::log_id_to(&log_id(2, 50))), ..Default::default() },
         committed: None,
+        earlier_wall_ms: None,
         is_waiting: AtomicBool::new(true),
         moving: Mutex::default(),
         deadline: Mutex::new((None, Refusal::NoBarrier)),

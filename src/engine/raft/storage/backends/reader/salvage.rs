@@ -56,6 +56,12 @@ impl Salvaged {
         Some(Marked { number: log.number(NUMBER)?, id: log.number(ID), digest: None })
     }
 
+    /// Whether the database and the marker both show their ids, and are of two logs.
+    pub fn is_of_other_log(paths: &Paths) -> bool {
+        let ids = [Self::last_batch(paths), Marked::read(paths).ok().flatten()].map(|found| found?.id);
+        matches!(ids, [Some(one), Some(other)] if one != other)
+    }
+
     fn number(&self, key: &[u8]) -> Option<u64> {
         self.marks.get(key)?.clone().try_get_u64().ok()
     }
