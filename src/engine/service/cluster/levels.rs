@@ -42,7 +42,8 @@ const FOUNDER_PATIENCE: Duration = Duration::from_secs(3);
 pub struct Beginning {
     /// The founders whose answers it doesn't wait for.
     pub never_ran: BTreeSet<u64>,
-    pub first_revision: Option<Revision>,
+    /// Reads the first revision from the clock.
+    pub first_revision: Option<fn() -> Revision>,
     /// This member's ports.
     pub exposure: Exposure,
 }
@@ -135,7 +136,8 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
         let (mut requests, mut reached) = (Vec::new(), level);
         if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
             requests.push(Command::SetInstance { instance: rand::random_range(1..=u64::MAX) }.into());
-            requests.extend(first_revision.filter(|_| level == 0).map(|to| Command::AdvanceRevision { to }.into()));
+            let first_revision = first_revision.filter(|_| is_founding);
+            requests.extend(first_revision.map(|now| Command::AdvanceRevision { to: now() }.into()));
             reached = level.max(LEVEL_INSTANCE);
         }
         if common > reached {

@@ -106,7 +106,11 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         found_alone(&mut values, Origin::Dev);
     }
     let mut settings = Settings::from_values(&values)?;
-    settings.first_revision = dev.then(revision_of_now);
+    if dev {
+        settings.first_revision = Some(revision_for_dev);
+    } else if listens_beyond_loopback(&settings) {
+        settings.first_revision = Some(revision_of_now);
+    }
     if temporary.is_some() {
         // A member with fresh temporary data can't belong to an existing cluster, so don't wait for
         // one.
@@ -115,10 +119,24 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
     Ok(Loaded { settings, values, temporary, chosen })
 }
 
+/// Whether other machines can reach this member, so that its tokens may be stored there.
+fn listens_beyond_loopback(settings: &Settings) -> bool {
+    let Settings { client_listen, node, zookeeper, redis, .. } = settings;
+    let optional = [zookeeper.listen, zookeeper.tls_listen, redis.listen, redis.tls_listen].into_iter().flatten();
+    optional.chain([*client_listen, node.peer_listen]).any(|address| !address.ip().to_canonical().is_loopback())
+}
+
+/// Returns the microseconds since 1970, so that a second founding lowers no token. A restore uses
+/// the same scale, because a new cluster may follow a restored one. A double holds such numbers
+/// exactly until the year 2255. The web page knows an unused cluster by the round number.
+fn revision_of_now() -> u64 {
+    (ringfence_replica::wall_ms() + 1) * 1000
+}
+
 /// Returns a revision above those of earlier `--dev` servers, whose tokens a developer's database
 /// may still store. It grows by 100 000 a second from 2024 on: faster than a member writes, and
 /// within the 14 digits that Lua prints. The web page knows an unused cluster by the round number.
-fn revision_of_now() -> u64 {
+fn revision_for_dev() -> u64 {
     let since = std::time::UNIX_EPOCH + Duration::from_secs(1_704_067_200);
     (since.elapsed().unwrap_or_default().as_millis() as u64 / 10 + 1) * 1000
 }

@@ -38,8 +38,9 @@ pub struct Settings {
     pub cluster: String,
     /// The raft node's settings: its identity, data location and peer communication.
     pub node: NodeSettings,
-    /// The revision at which a new cluster starts. Only `--dev` sets it.
-    pub first_revision: Option<u64>,
+    /// Returns the revision at which a new cluster starts. It is called at the founding, which may
+    /// come long after the start.
+    pub first_revision: Option<fn() -> u64>,
     /// Where to listen for clients.
     pub client_listen: SocketAddr,
     /// The client port's TLS files, if it uses TLS. Ignored in simulation.

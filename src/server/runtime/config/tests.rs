@@ -388,6 +388,22 @@ fn dev_needs_nothing_else() {
 }
 
 #[test]
+fn a_cluster_beyond_loopback_begins_at_the_clock_of_restores() {
+    let first_revision = |key: &str, host: &str| {
+        let port = format!("--{key}-listen={host}:7699");
+        let lone = ["--cluster=c", "--node-id=1", "--data-dir=d", "--members=1=a:7601/a:7611", &port];
+        let ports = [("RINGFENCE_CLIENT_LISTEN", "127.0.0.1:7601"), ("RINGFENCE_PEER_LISTEN", "127.0.0.1:7611")];
+        load(&lone, &ports).unwrap().settings.first_revision.map(|now| now())
+    };
+    let restored_us = std::time::UNIX_EPOCH.elapsed().unwrap().as_micros() as u64;
+    for key in ["client", "peer", "zookeeper", "redis"] {
+        assert_eq!(first_revision(key, "[::1]"), None, "{key}");
+        assert!((restored_us..1 << 53).contains(&first_revision(key, "0.0.0.0").unwrap()), "{key}");
+    }
+    assert_eq!(first_revision("metrics", "0.0.0.0"), None);
+}
+
+#[test]
 fn every_key_is_in_the_documentation() {
     let text = include_str!("../../../../docs/configuration.md");
     for key in KEYS {

@@ -1,6 +1,6 @@
 //! Keeps a member from starting empty beside data that an operator has put in the wrong place.
 //!
-//! If that happened on all members, they would found a new cluster, whose tokens begin at 1 again.
+//! If that happened on all members, they would found a new cluster without their locks and keys.
 
 use std::{
     collections::VecDeque,

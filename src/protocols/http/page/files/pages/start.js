@@ -21,7 +21,7 @@ const ticked = new Set();
 
 /** @param {Overview} overview */
 export function applies({ cluster, counts, problems }) {
-  // A server of `--dev` starts at a large, round revision.
+  // A new cluster may start at a large, round revision from the clock.
   const isUnused = cluster.revision <= 1 || (cluster.revision > 1e12 && cluster.revision % 1000 === 0);
   isOpen ??= isUnused && counts.locks + counts.keys === 0;
   if (counts.locks + counts.keys > TRIAL_SIZE) isOpen = false;
