@@ -58,6 +58,14 @@ async fn watching() {
 }
 
 #[tokio::test]
+async fn advance_raises_the_revision_and_never_lowers_it() {
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    for revision in ["1800000000000000", "7"] {
+        assert_eq!(cli.text(&["kv", "advance", revision]).await.trim(), "the revision is 1800000000000000");
+    }
+}
+
+#[tokio::test]
 async fn a_command_runs_while_the_lock_is_held() {
     let (_cluster, cli) = Cli::with_cluster(3).await;
     let run = |rest: &[&'static str]| [&["lock", "run", "l", "--"], rest].concat();

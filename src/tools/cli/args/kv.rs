@@ -84,6 +84,20 @@ Reads and watches from below the revision are refused afterwards.")]
         #[arg(allow_negative_numbers = true, value_parser = any_number)]
         revision: u64,
     },
+    /// Raise the cluster's revision, so that all later tokens are greater.
+    #[command(after_help = "\
+Examples:
+  ringfence kv advance 5000000
+  ringfence kv advance \"$(date +%s)000000\"    above every cluster that was founded or restored earlier
+
+Use it if a resource has seen tokens of another cluster. No key changes, and the history up to the revision is
+discarded. It can't be undone, and JavaScript rounds tokens above 9007199254740991. It needs an admin while roles
+are on.")]
+    Advance {
+        /// The least revision that the cluster has afterwards.
+        #[arg(allow_negative_numbers = true, value_parser = any_number)]
+        revision: u64,
+    },
 }
 
 const TXN_HELP: &str = "\

@@ -107,7 +107,7 @@ fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Keys and values: put, get, list, delete, history, txn, compact.
+    /// Keys and values: put, get, list, delete, history, txn, compact, advance.
     #[command(subcommand)]
     Kv(kv::KvCommand),
     /// Follow the changes of keys.

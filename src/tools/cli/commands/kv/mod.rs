@@ -1,5 +1,5 @@
-//! `ringfence kv` and its subcommands `put`, `get`, `delete`, `txn` and `compact`. `kv list` and
-//! `kv history` have files of their own.
+//! `ringfence kv` and its subcommands `put`, `get`, `delete`, `txn`, `compact` and `advance`.
+//! `kv list` and `kv history` have files of their own.
 
 mod common;
 mod fence;
@@ -42,6 +42,10 @@ pub async fn run(context: &Context, command: KvCommand) -> Done {
             let newest = context.client.kv().compact(revision).await?;
             let object = || Object::new().field("compacted", revision).field("revision", newest);
             context.finish(object, || format!("compacted up to revision {revision}"))
+        }
+        KvCommand::Advance { revision } => {
+            let newest = context.client.kv().advance(revision).await?;
+            context.finish(|| Object::new().field("revision", newest), || format!("the revision is {newest}"))
         }
     }
 }
