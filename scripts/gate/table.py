@@ -158,6 +158,8 @@ STEPS = [
     *sampled(real("owners", "compat", "tests/compat/owners/run"), "tests/compat/owners/run sample"),
     *sampled(real("damage", "long", "tests/compat/disks/run damage"),
              "tests/compat/disks/run damage sample"),
+    *sampled(real("mounts", "long", "tests/compat/disks/run mounts"),
+             "tests/compat/disks/run mounts --seeds 3 --steps 4"),
     real("failed-calls", "long", "python tests/compat/disks/failed_calls.py"),
     real("released-programs", "compat", f"{RELEASED} programs"),
     *sampled(real("languages", "compat", "scripts/languages"),

@@ -65,11 +65,11 @@ class Layout:
         """Takes the volume away from a running member."""
         output("umount", "--lazy", self.path if self.source else self.volumes[-1].path)
 
-    def remount(self) -> None:
-        self.unmount()
-        for volume in self.volumes:
-            volume.remount()
-        self.mount()
+    def mount_again(self) -> None:
+        if self.source:
+            self.mount()
+        else:
+            self.volumes[-1].remount()
 
     def cut_power(self) -> None:
         self.unmount()
