@@ -52,16 +52,24 @@ a-member-lost-its-disk() {
 }
 
 a-member-is-quarantined() {
-    # The member gets a new disk, and then starts on its former one.
+    # The member gets a new disk, and then starts on its former one, which needs no operator.
     follow a-member-lost-its-disk
     former=$aside
     stop_and_empty "$host"
     ssh "root@$host" "cp -a $former/. /var/lib/ringfence && systemctl start ringfenced"
-    eventually prints 'kind="quarantined"} 1' metrics "$host"
+    eventually prints 'kind="repaired"} 1' metrics "$host"
+    wait_until_ready "$host"
 
+    # The steps for a quarantine work on any member.
     follow a-member-lost-its-disk
     cp -a "$MACHINES/$host/$aside" today.backup
     follow reading-a-backup
+}
+
+a-second-cluster-was-founded() {
+    second=$(date +%s)000000
+    follow a-second-cluster-was-founded
+    (($(as_client lock run app/later -- printenv RINGFENCE_TOKEN) > second))
 }
 
 a-majority-of-disks-is-gone() {
