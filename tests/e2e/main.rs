@@ -15,6 +15,7 @@ mod http;
 mod native;
 #[cfg(feature = "slow")]
 mod operations;
+mod parsers;
 #[cfg(feature = "slow")]
 mod patterns;
 mod redis;

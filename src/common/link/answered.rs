@@ -23,7 +23,7 @@ use tonic::Status;
 
 use crate::{
     Frames, Wire,
-    frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
+    frames::{BUFFER_BYTES, Check, WRITE_BATCH_BYTES},
 };
 
 /// A write buffer that has grown beyond this size is freed after its message.
@@ -34,6 +34,8 @@ const BUFFER_KEPT_BYTES: usize = 128 << 10;
 pub struct Rules<Incoming> {
     /// The largest message, in bytes.
     pub bytes_max: usize,
+    /// Gets each message before it is decoded. An error ends the incoming messages.
+    pub check: Check,
     /// Returns whether a message is a ping. The link answers a ping with an empty message, unless
     /// another message is about to be sent anyway.
     pub is_question: fn(&Incoming) -> bool,
@@ -60,7 +62,7 @@ where
 {
     let (reading, writing) = tokio::io::split(wire);
     let asked = Arc::new(AtomicBool::new(false));
-    let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), BUFFER_BYTES);
+    let messages = FramedRead::with_capacity(reading, Frames::checked(rules.bytes_max, rules.check), BUFFER_BYTES);
     let silence = rules.silence_max.map(SilenceDetector::new);
     let mut outgoing = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
     // No size limit here: the code that builds the outgoing messages already limits their size.

@@ -35,16 +35,25 @@ impl From<FrameError> for Status {
     }
 }
 
+/// Decides whether an encoded message may be decoded.
+pub(crate) type Check = fn(&[u8]) -> Result<(), Status>;
+
 /// The codec that encodes `Sent` messages and decodes `Incoming` ones.
 pub struct Frames<Sent, Incoming> {
     bytes_max: usize,
+    check: Check,
     messages: PhantomData<fn(Sent) -> Incoming>,
 }
 
 impl<Sent, Incoming> Frames<Sent, Incoming> {
     /// A codec for messages of at most `bytes_max`, in both directions.
     pub const fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, messages: PhantomData }
+        Self::checked(bytes_max, |_| Ok(()))
+    }
+
+    /// Like [`Self::new`], for a codec that decodes only the messages that pass `check`.
+    pub(crate) const fn checked(bytes_max: usize, check: Check) -> Self {
+        Self { bytes_max, check, messages: PhantomData }
     }
 }
 
@@ -80,6 +89,7 @@ impl<Sent, Incoming: Message + Default> Decoder for Frames<Sent, Incoming> {
             bytes.reserve(whole - bytes.len());
             return Ok(None);
         }
+        (self.check)(&bytes[size_of::<u32>()..whole]).map_err(FrameError)?;
         #[cfg(madsim)]
         plant!(FrameReadTwice if crate::mistakes::repeats(bytes, whole) => return parse(&bytes[..whole]));
         parse(bytes.split_to(whole).freeze())

@@ -131,6 +131,7 @@ async fn dialling_a_silent_port_times_out() {
 fn answering(silence_max: Duration) -> (Framed<DuplexStream, Replies>, JoinHandle<Result<(), tonic::Status>>) {
     let (here, there) = duplex(16);
     let rules = Rules {
+        check: |_| Ok(()),
         bytes_max: BYTES_MAX,
         is_question: |request| request == &request_without(),
         silence_max: Some(silence_max),

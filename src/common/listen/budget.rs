@@ -4,8 +4,21 @@ use std::{ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
 
 use crate::limits::UNCOUNTED_BYTES;
+
+const OVERLOADED: &str = "too many requests are queued on this member; retry a little later";
+
+/// The refusal of a request for which the budget has no room.
+pub fn overloaded() -> Status {
+    Status::resource_exhausted(OVERLOADED)
+}
+
+/// Whether the transport refused a request because its budget was spent. No handler has read it.
+pub fn is_overloaded(status: &Status) -> bool {
+    status.message() == OVERLOADED
+}
 
 /// The bytes that are left for a connection, and for its whole port. Clones share them.
 #[derive(Clone)]
@@ -33,17 +46,39 @@ impl Budget {
     }
 }
 
+/// A part of a budget, which returns to it when this is dropped.
+pub struct Charge {
+    budget: Budget,
+    bytes: usize,
+    taken: Vec<[OwnedSemaphorePermit; 2]>,
+}
+
+impl Charge {
+    pub fn new(budget: Budget) -> Self {
+        Self { budget, bytes: 0, taken: Vec::new() }
+    }
+
+    /// Makes the charge at least `bytes`, unless the budget is spent.
+    pub fn raise_to(&mut self, bytes: usize) -> bool {
+        if bytes > self.bytes {
+            let Some(taken) = self.budget.take(bytes - self.bytes) else { return false };
+            self.taken.push(taken);
+            self.bytes = bytes;
+        }
+        true
+    }
+}
+
 /// Bytes that count against a budget until they are dropped. They are copies, because a slice would
 /// keep the connection's whole read buffer in memory.
 pub struct Buffer {
     bytes: Vec<u8>,
-    budget: Budget,
-    taken: Vec<[OwnedSemaphorePermit; 2]>,
+    charge: Charge,
 }
 
 impl Buffer {
     pub fn new(budget: Budget) -> Self {
-        Self { bytes: Vec::new(), budget, taken: Vec::new() }
+        Self { bytes: Vec::new(), charge: Charge::new(budget) }
     }
 
     /// Appends `more`, unless the budget is spent. The buffer will never hold over `bytes_max`.
@@ -51,9 +86,8 @@ impl Buffer {
         let (needed, before) = (self.bytes.len() + more.len(), self.bytes.capacity());
         if needed > before {
             let after = needed.max(bytes_max.min(2 * before));
-            if after > UNCOUNTED_BYTES {
-                let Some(taken) = self.budget.take(after - before.max(UNCOUNTED_BYTES)) else { return false };
-                self.taken.push(taken);
+            if !self.charge.raise_to(after.saturating_sub(UNCOUNTED_BYTES)) {
+                return false;
             }
             self.bytes.reserve_exact(after - self.bytes.len());
         }
@@ -61,15 +95,17 @@ impl Buffer {
         true
     }
 
-    /// Appends a frame that can't be put back, although the budget is spent.
+    /// Appends bytes without counting them.
     pub fn add_beyond_budget(&mut self, more: &[u8]) {
         self.bytes.reserve_exact(more.len());
         self.bytes.extend_from_slice(more);
     }
 
-    /// Returns the bytes, which then no longer count.
-    pub fn into_bytes(self) -> Bytes {
-        self.bytes.into()
+    /// Takes the bytes out. They then no longer count.
+    pub fn take(&mut self) -> Bytes {
+        self.charge.taken.clear();
+        self.charge.bytes = 0;
+        std::mem::take(&mut self.bytes).into()
     }
 }
 

@@ -7,12 +7,12 @@
 #[cfg(madsim)]
 pub mod attended;
 #[cfg(not(madsim))]
+pub mod body;
+#[cfg(not(madsim))]
 mod budget;
 mod caller;
 #[cfg(not(madsim))]
 mod connection;
-#[cfg(not(madsim))]
-mod gzip;
 #[cfg(not(madsim))]
 mod handshakes;
 #[cfg(not(madsim))]
@@ -40,6 +40,10 @@ mod tests;
 mod tls;
 #[cfg(not(madsim))]
 mod turns;
+#[cfg(not(madsim))]
+mod unpack;
+#[cfg(not(madsim))]
+pub mod width;
 
 pub use caller::describe_caller;
 #[cfg(not(madsim))]

@@ -7,6 +7,11 @@ use std::time::Duration;
 /// read.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
+/// Maximum number of items in all lists of a protobuf request; see [`crate::width`]. Decoded, they
+/// take about 10 MiB. The widest valid messages have under 44 000: a pipeline's, full of the
+/// shortest operations.
+pub const LIST_ITEMS_MAX: usize = 1 << 16;
+
 /// Maximum number of calls that a connection polls, or a pipeline starts, before it yields to other
 /// connections. It is small enough that ten busy connections delay another connection by only
 /// milliseconds, and large enough that each connection can batch its writes.
@@ -55,6 +60,7 @@ pub const RENEWALS_MAX: usize = 2048;
 
 /// Maximum memory of a port's requests that are still arriving, or wait for their handlers. A
 /// request that needs more is refused. One connection's share holds thousands of writes of 20 KB.
+/// The bodies of plain HTTP requests have the same amount again.
 pub const UNREAD_BYTES_MAX: usize = 128 << 20;
 
 /// The same for renewals, which no other requests may crowd out.
@@ -63,6 +69,10 @@ pub const RENEWAL_BYTES_MAX: usize = 16 << 20;
 /// A request's first bytes don't count, so that a client can release a lock when the memory for
 /// requests is spent.
 pub const UNCOUNTED_BYTES: usize = 1 << 10;
+
+/// A stream's message up to this size doesn't count while it is assembled, so that a stream whose
+/// handler reads goes on when the memory for requests is spent. A pipeline's messages fit.
+pub const STREAMED_UNCOUNTED_BYTES: usize = 256 << 10;
 
 /// How long a stream's handler may leave bytes unread once the memory for requests is spent. Then
 /// the stream is refused, because its bytes block the connection's other calls.

@@ -113,6 +113,7 @@ impl Http2 {
         let (port, address) = open(PortKind::Clients).await;
         let requests = axum::Router::new().fallback(std::future::pending::<()>);
         let answers = Answers {
+            check: |_, _| Ok(()),
             calls: |_| std::future::pending(),
             kind: |_| Kind::Lasting,
             is_unary: |_| false,

@@ -125,6 +125,18 @@ fn read_slice<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, Malformed> {
     read_length(input)?.map(|length| input.split_off(..length).ok_or(CUT)).transpose()
 }
 
+/// Reads a list, and keeps only its first `kept` items.
+pub(crate) fn read_first<T: Field>(input: &mut &[u8], kept: usize) -> Result<Vec<T>, Malformed> {
+    let mut items = Vec::new();
+    for index in 0..read_length(input)?.unwrap_or(0) {
+        let item = T::read(input)?;
+        if index < kept {
+            items.push(item);
+        }
+    }
+    Ok(items)
+}
+
 pub(crate) fn write_slice(bytes: &[u8], out: &mut BytesMut) {
     out.put_i32(bytes.len() as i32);
     out.put_slice(bytes);
@@ -174,6 +186,6 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn read(input: &mut &[u8]) -> Result<Self, Malformed> {
-        (0..read_length(input)?.unwrap_or(0)).map(|_| T::read(input)).collect()
+        read_first(input, usize::MAX)
     }
 }

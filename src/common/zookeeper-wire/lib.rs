@@ -19,4 +19,4 @@ pub use constants::{code, event, flags, op, perms, watch_mode, watch_type, xid};
 pub use frame::{FRAME_BYTES_MAX, Malformed, peek_frame, take_frame};
 pub use records::{Acl, ConnectRequest, ConnectResponse, Event, Id, Stat};
 pub use reply::{OpResult, Reply, Response};
-pub use request::{Create, Request, SetWatches};
+pub use request::{ACL_ENTRIES_KEPT, Create, MULTI_OPS_KEPT, Request, SetWatches};

@@ -3,8 +3,14 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::constants::{flags, op};
-use crate::frame::{Field, Malformed, framed, put, read};
+use crate::frame::{Field, Malformed, framed, put, read, read_first};
 use crate::records::{Acl, Part};
+
+/// A decoded ACL keeps at most this many entries. That is one more than a server accepts, so it
+/// refuses a longer list without spending the memory.
+pub const ACL_ENTRIES_KEPT: usize = 257;
+/// The same for the operations of a `multi`.
+pub const MULTI_OPS_KEPT: usize = (1 << 16) + 1;
 
 /// The arguments of the four operations that create a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +117,39 @@ impl Request {
         }
     }
 
+    /// Returns the bytes that the request's strings and lists take in memory. That can be eight
+    /// times the size of its frame.
+    pub fn heap_bytes(&self) -> usize {
+        let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
+        let of_acl = |acl: &Vec<Acl>| list_bytes(acl, |entry| entry.scheme.capacity() + entry.id.capacity());
+        match self {
+            Request::Create(Create { path, data, acl, .. }) => path.capacity() + of_data(data) + of_acl(acl),
+            Request::SetData { path, data, .. } => path.capacity() + of_data(data),
+            Request::SetAcl { path, acl, .. } => path.capacity() + of_acl(acl),
+            Request::Delete { path, .. }
+            | Request::Exists { path, .. }
+            | Request::GetData { path, .. }
+            | Request::GetAcl { path }
+            | Request::GetChildren { path, .. }
+            | Request::GetChildren2 { path, .. }
+            | Request::Sync { path }
+            | Request::Check { path, .. }
+            | Request::CheckWatches { path, .. }
+            | Request::RemoveWatches { path, .. }
+            | Request::GetEphemerals { prefix: path }
+            | Request::GetAllChildrenNumber { path }
+            | Request::AddWatch { path, .. } => path.capacity(),
+            Request::Multi(parts) | Request::MultiRead(parts) => list_bytes(parts, Request::heap_bytes),
+            Request::Auth { scheme, credentials } => scheme.capacity() + credentials.len(),
+            Request::Sasl { token } => token.len(),
+            Request::SetWatches(set) => {
+                let lists = [&set.data, &set.exist, &set.child, &set.persistent, &set.recursive];
+                lists.into_iter().map(|paths| list_bytes(paths, String::capacity)).sum()
+            }
+            Request::Ping | Request::WhoAmI | Request::CloseSession | Request::Unknown { .. } => 0,
+        }
+    }
+
     /// Appends the request to `out`, as one frame.
     pub fn encode(&self, xid: i32, out: &mut BytesMut) {
         framed(out, |out| {
@@ -173,7 +212,7 @@ impl Request {
                 op,
                 path: read(input)?,
                 data: read(input)?,
-                acl: read(input)?,
+                acl: read_first(input, ACL_ENTRIES_KEPT)?,
                 flags: read(input)?,
                 ttl_ms: if op == op::CREATE_TTL { read(input)? } else { 0 },
             }),
@@ -182,14 +221,16 @@ impl Request {
             op::GET_DATA => Request::GetData { path: read(input)?, watch: read(input)? },
             op::SET_DATA => Request::SetData { path: read(input)?, data: read(input)?, version: read(input)? },
             op::GET_ACL => Request::GetAcl { path: read(input)? },
-            op::SET_ACL => Request::SetAcl { path: read(input)?, acl: read(input)?, version: read(input)? },
+            op::SET_ACL => {
+                Request::SetAcl { path: read(input)?, acl: read_first(input, ACL_ENTRIES_KEPT)?, version: read(input)? }
+            }
             op::GET_CHILDREN => Request::GetChildren { path: read(input)?, watch: read(input)? },
             op::GET_CHILDREN2 => Request::GetChildren2 { path: read(input)?, watch: read(input)? },
             op::SYNC => Request::Sync { path: read(input)? },
             op::PING => Request::Ping,
             op::CHECK => Request::Check { path: read(input)?, version: read(input)? },
-            op::MULTI => Request::Multi(read_parts(input, IN_MULTI)?),
-            op::MULTI_READ => Request::MultiRead(read_parts(input, IN_MULTI_READ)?),
+            op::MULTI => Request::Multi(read_parts(input, IN_MULTI, MULTI_OPS_KEPT)?),
+            op::MULTI_READ => Request::MultiRead(read_parts(input, IN_MULTI_READ, usize::MAX)?),
             op::CHECK_WATCHES => Request::CheckWatches { path: read(input)?, kind: read(input)? },
             op::REMOVE_WATCHES => Request::RemoveWatches { path: read(input)?, kind: read(input)? },
             op::AUTH => {
@@ -215,12 +256,21 @@ impl Request {
     }
 }
 
-fn read_parts(input: &mut &[u8], allowed: &[i32]) -> Result<Vec<Request>, Malformed> {
+fn list_bytes<T>(list: &Vec<T>, heap_bytes: impl Fn(&T) -> usize) -> usize {
+    list.capacity() * size_of::<T>() + list.iter().map(heap_bytes).sum::<usize>()
+}
+
+fn read_parts(input: &mut &[u8], allowed: &[i32], kept: usize) -> Result<Vec<Request>, Malformed> {
     let mut parts = Vec::new();
     loop {
         match read(input)? {
             Part { done: true, .. } => return Ok(parts),
-            Part { op, .. } if allowed.contains(&op) => parts.push(Request::read_arguments(op, input)?),
+            Part { op, .. } if allowed.contains(&op) => {
+                let part = Request::read_arguments(op, input)?;
+                if parts.len() < kept {
+                    parts.push(part);
+                }
+            }
             _ => return Err(Malformed("a multi can't contain this operation")),
         }
     }

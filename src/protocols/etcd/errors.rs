@@ -89,6 +89,12 @@ pub fn of_transport(status: Status) -> Status {
     if status.code() == Code::OutOfRange && !is_known { TOO_LARGE.into() } else { status }
 }
 
+/// The refusal of a request that is too wide to be decoded.
+#[cfg(not(madsim))]
+pub(crate) fn too_wide(is_txn: bool) -> Status {
+    if is_txn { TOO_MANY_OPS } else { TOO_LARGE }.into()
+}
+
 /// Converts a service error to etcd's status.
 pub fn status(error: ServiceError) -> Status {
     match error {

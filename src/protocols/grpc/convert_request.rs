@@ -292,7 +292,7 @@ pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
 /// INVALID_ARGUMENT for an empty operation or comparison, or for an operation with its own request
 /// id. Also fails if any comparison or operation fails to convert.
 pub fn txn(request: v1::TxnRequest) -> Result<Txn, Status> {
-    // Check the lengths before converting anything, so that a huge list costs nothing.
+    // Check the lengths before converting anything, so that a long list costs no more.
     for (what, count) in [
         ("number of comparisons", request.compare.len()),
         ("number of operations in then", request.then.len()),

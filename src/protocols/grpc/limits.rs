@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 /// Maximum size of a pipeline message, which holds many small calls. Large calls use plain gRPC
-/// instead. The limit is low because a message full of empty calls grows a hundredfold when it is
-/// decoded.
+/// instead. The limit is low because a stream keeps a decoded message until its last call has
+/// started.
 pub const PIPELINE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
 /// How long a client may send nothing on a link that carries calls. Clients ping every three

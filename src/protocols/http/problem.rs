@@ -223,7 +223,7 @@ fn stopping() -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "STOPPING", detail)
 }
 
-fn overloaded(what: &str) -> Problem {
+pub(crate) fn overloaded(what: &str) -> Problem {
     let detail = format!("too many {what} are queued on this member; nothing was done. Retry a little later");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail)
 }

@@ -2,7 +2,9 @@
 
 use std::{sync::LazyLock, time::Duration};
 
+use ringfence_core::{levels::LEVEL_NEWEST, limits};
 use ringfence_machine::memory;
+use ringfence_zookeeper_wire::{ACL_ENTRIES_KEPT, MULTI_OPS_KEPT};
 
 /// How long the server waits for a client's first message, and for the client to read the last
 /// answer. Healthy clients need far less time.
@@ -24,10 +26,14 @@ pub const REQUEST_BYTES_MAX: u64 = 4 << 20;
 /// the ACL beside its data.
 pub const REQUEST_BYTES_EXTRA: usize = 1024;
 
+// The decoder truncates longer lists, so a truncated list must still be over its limit.
+const _: () = assert!(ACL_ENTRIES_KEPT > limits::ACL_ENTRIES_MAX);
+const _: () = assert!(MULTI_OPS_KEPT > limits::at(LEVEL_NEWEST).tree_ops_max);
+
 /// Maximum number of unanswered requests on a connection. At this limit the server stops reading
 /// from the socket.
 pub const QUEUE_REQUESTS_MAX: usize = 512;
-/// Maximum bytes of a connection's unanswered requests. This is enough for one group of writes in
+/// Maximum memory of a connection's unanswered requests. This is enough for one group of writes in
 /// flight, plus the next group.
 pub const QUEUE_BYTES_MAX: usize = 2 * GROUP_BYTES_MAX;
 /// Maximum number of writes in a group. The state keeps only this many replies per session for
@@ -55,11 +61,13 @@ pub const WATCH_BYTES_EACH: usize = 128 << 20;
 /// Maximum memory of the watches of all connections.
 pub static WATCH_BYTES_SHARED: LazyLock<usize> = LazyLock::new(|| watch_bytes_shared(memory::limit()));
 
-/// Allows a quarter of the member's memory, and at least four full connections. Watches that share
-/// their paths take only a third of what they count.
+/// Allows a quarter of the member's memory. From 1 GiB on, it allows at least four full
+/// connections, which would end a smaller member. Watches that share their paths take only a third
+/// of what they count.
 fn watch_bytes_shared(memory: Option<u64>) -> usize {
     let quarter = memory.and_then(|bytes| usize::try_from(bytes / 4).ok());
-    quarter.unwrap_or_default().max(4 * WATCH_BYTES_EACH)
+    let connections = if memory.is_some_and(|bytes| bytes < 1 << 30) { 1 } else { 4 };
+    quarter.unwrap_or_default().max(connections * WATCH_BYTES_EACH)
 }
 
 /// Maximum bytes of data and names in the reply to a `multiRead`. Further parts fail with the error
@@ -78,7 +86,7 @@ mod tests {
 
     #[test]
     fn the_limit_on_watches_grows_with_the_memory() {
-        let limits = [None, Some(1 << 30), Some(16 << 30)].map(watch_bytes_shared);
-        assert_eq!(limits, [512 << 20, 512 << 20, 4 << 30]);
+        let limits = [None, Some(512 << 20), Some(1 << 30), Some(16 << 30)].map(watch_bytes_shared);
+        assert_eq!(limits, [512 << 20, 128 << 20, 512 << 20, 4 << 30]);
     }
 }

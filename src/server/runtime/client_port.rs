@@ -50,8 +50,15 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     };
     let callers = backend.callers.clone();
     let identify = std::sync::Arc::new(move |connection: &_| identify(&callers, connection));
-    let answers =
-        ringfence_listen::http::Answers { calls, requests, kind, is_unary, identify, refused: measured::refused };
+    let answers = ringfence_listen::http::Answers {
+        calls,
+        requests,
+        kind,
+        is_unary,
+        check,
+        identify,
+        refused: measured::refused,
+    };
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
 }
 
@@ -89,6 +96,15 @@ fn is_unary(path: &str) -> bool {
         ringfence_etcd::transport::is_unary(path)
     } else {
         transport::is_unary(path)
+    }
+}
+
+#[cfg(not(madsim))]
+fn check(path: &str, message: &[u8]) -> Result<(), tonic::Status> {
+    if ringfence_etcd::transport::is_served(path) {
+        ringfence_etcd::transport::check(path, message)
+    } else {
+        transport::check(path, message)
     }
 }
 

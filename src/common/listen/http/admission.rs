@@ -57,6 +57,10 @@ impl Admission {
         }
     }
 
+    pub fn budget(&self, kind: Kind) -> &Budget {
+        if kind == Kind::Renewal { &self.renewal_budget } else { &self.budget }
+    }
+
     /// Waits until a call may start, and returns its body and slot. A unary call first receives
     /// its whole message. If that fails, its handler gets the error as the body, and words it.
     pub async fn admit(
@@ -65,7 +69,7 @@ impl Admission {
         is_unary: bool,
         body: Incoming,
     ) -> Result<(RequestBody, Option<OwnedSemaphorePermit>), Status> {
-        let budget = if kind == Kind::Renewal { &self.renewal_budget } else { &self.budget }.clone();
+        let budget = self.budget(kind).clone();
         let admitted = if is_unary {
             let message = request::read(body, budget).await;
             let slot = if message.is_ok() { self.slot(kind).await? } else { None };

@@ -16,8 +16,8 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Status, body::Body};
 
-use crate::gzip::PREFIX_BYTES;
 use crate::limits::PIECE_BYTES;
+use crate::unpack::PREFIX_BYTES;
 
 /// This header tells nginx to forward each part of a response at once.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");

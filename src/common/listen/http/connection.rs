@@ -35,6 +35,7 @@ use crate::{
     },
     line::{BreakOnDrop, End},
     turns::{Calls, Turns},
+    unpack::{Check, Unpacker},
 };
 
 /// The prefix of the content type of all gRPC requests.
@@ -49,6 +50,8 @@ pub struct Answers<C> {
     pub kind: fn(&str) -> Kind,
     /// Returns whether a [table of unary calls](super::unary::Unary) has this path.
     pub is_unary: fn(&str) -> bool,
+    /// Decides whether a call's message may be decoded. It gets the path, and the message.
+    pub check: Check,
     /// The router for all other requests.
     pub requests: Router,
     /// Returns the function that attaches the caller to each request of a new connection.
@@ -78,8 +81,8 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
         // Any plain request may stay open to hold a lock.
         let kind = if is_grpc { (self.answers.kind)(head.uri.path()) } else { Kind::Lasting };
         let is_unary = is_grpc && (self.answers.is_unary)(head.uri.path());
-        let (mut request, slot) = match self.admission.admit(kind, is_unary, body).await {
-            Ok((body, slot)) => (Request::from_parts(head, body), slot),
+        let (body, slot) = match self.admission.admit(kind, is_unary, body).await {
+            Ok(admitted) => admitted,
             Err(status) => {
                 (self.answers.refused)(&head);
                 let mut refusal = Answer::Unary(Err(status)).reply(None);
@@ -88,12 +91,15 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
             }
         };
         if is_grpc {
-            if request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip") {
-                request.headers_mut().remove(ENCODING);
-                request = request.map(RequestBody::inflated);
+            let has_gzip = head.headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip");
+            if has_gzip {
+                head.headers.remove(ENCODING);
             }
-            return Ok((self.answers.calls)(request).await.reply(slot));
+            let unpacker = Unpacker::new(self.answers.check, has_gzip, self.admission.budget(kind));
+            let body = body.unpacked(&unpacker, &head.uri, self.admission.budget(kind));
+            return Ok((self.answers.calls)(Request::from_parts(head, body)).await.reply(slot));
         }
+        let request = Request::from_parts(head, body);
         let mut response = route(&self.answers.requests, authority::without_none(request), &self.line).await;
         if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
             response.headers_mut().entry(DATE).or_insert(now);

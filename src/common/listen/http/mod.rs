@@ -31,8 +31,9 @@ pub use self::{
     admission::Kind,
     answer::Answer,
     connection::{Answers, Identify},
-    request::{RequestBody, is_overloaded},
+    request::RequestBody,
 };
+pub use crate::budget::is_overloaded;
 use crate::{Connection, limits::SILENCE_MAX};
 
 /// The first bytes from an HTTP/2 client. No HTTP/1.1 method begins with them.

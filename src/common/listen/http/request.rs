@@ -8,24 +8,18 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
+use http::Uri;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use tokio::{sync::mpsc, time::sleep};
 use tonic::Status;
 
 use crate::{
-    budget::{Budget, Buffer},
-    gzip::{PREFIX_BYTES, inflate},
-    limits::{MESSAGE_BYTES_MAX, PIECE_BYTES, UNREAD_PATIENCE},
+    budget::{Budget, Buffer, overloaded},
+    limits::{PIECE_BYTES, UNREAD_PATIENCE},
+    unpack::{PREFIX_BYTES, Splitter, Unpacker, length},
 };
-
-const OVERLOADED: &str = "too many requests are queued on this member; retry a little later";
-
-/// Whether the transport refused a request because its budget was spent. No handler has read it.
-pub fn is_overloaded(status: &Status) -> bool {
-    status.message() == OVERLOADED
-}
 
 /// The body of a request.
 pub struct RequestBody(Source);
@@ -35,15 +29,15 @@ enum Source {
     Whole(Result<Bytes, Status>),
     /// The bytes that have arrived, how many of them were read, and the bytes that follow.
     Stream(Option<(Buffer, usize)>, mpsc::Receiver<Result<Buffer, Status>>),
-    /// A stream whose messages may be compressed, and the beginning of its next message.
-    Gzip(Box<RequestBody>, BytesMut),
+    /// A stream that yields one unpacked message at a time.
+    Messages(Box<(RequestBody, Splitter)>),
     /// A stream, and the function that gets the length of each piece.
     Counted(Box<RequestBody>, Box<dyn Fn(usize) + Send + Sync>),
 }
 
 impl RequestBody {
     pub(super) fn whole(message: Result<Buffer, Status>) -> Self {
-        Self(Source::Whole(message.map(Buffer::into_bytes)))
+        Self(Source::Whole(message.map(|mut message| message.take())))
     }
 
     /// Returns the body of any other request, and the future that fills it.
@@ -57,12 +51,12 @@ impl RequestBody {
         (Self(Source::Stream(None, receiver)), fills)
     }
 
-    /// Decompresses the messages of a request that uses gzip.
-    pub(super) fn inflated(self) -> Self {
-        match self.0 {
-            Source::Whole(framed) => Self(Source::Whole(framed.and_then(inflate))),
-            _ => Self(Source::Gzip(Box::new(self), BytesMut::new())),
-        }
+    /// Unpacks the messages of a gRPC request.
+    pub(super) fn unpacked(self, unpacker: &Unpacker, uri: &Uri, budget: &Budget) -> Self {
+        Self(match self.0 {
+            Source::Whole(framed) => Source::Whole(framed.and_then(|framed| unpacker.unpack(uri, framed))),
+            _ => Source::Messages(Box::new((self, Splitter::new(unpacker.clone(), uri.clone(), budget.clone())))),
+        })
     }
 
     /// Reports the bytes to `count`: a unary call's at once, and a stream's as they are read.
@@ -116,13 +110,14 @@ impl Body for RequestBody {
                 count(data.len());
                 data
             }
-            Source::Gzip(body, begun) => loop {
-                if let Some(whole) = length(begun)?.filter(|whole| *whole <= begun.len()) {
-                    break inflate(begun.split_to(whole).freeze())?;
+            Source::Messages(stream) => loop {
+                let (body, splitter) = &mut **stream;
+                if let Some(message) = splitter.message()? {
+                    break message;
                 }
-                match ready!(Pin::new(&mut **body).poll_frame(context)) {
-                    Some(frame) => begun.extend_from_slice(&frame?.into_data().unwrap_or_default()),
-                    None if begun.is_empty() => return Poll::Ready(None),
+                match ready!(Pin::new(body).poll_frame(context)) {
+                    Some(frame) => splitter.push(frame?.into_data().unwrap_or_default()),
+                    None if !splitter.is_inside_a_message() => return Poll::Ready(None),
                     None => return Poll::Ready(Some(Err(Status::internal("the request ends inside a message")))),
                 }
             },
@@ -141,18 +136,6 @@ async fn data(body: &mut impl Wire) -> Result<Option<Bytes>, Status> {
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
 
-/// Returns a message's length with its prefix, once the prefix has arrived.
-fn length(begun: &[u8]) -> Result<Option<usize>, Status> {
-    let Some(&[_, ref length @ ..]) = begun.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
-    match u32::from_be_bytes(*length) as usize {
-        length @ ..=MESSAGE_BYTES_MAX => Ok(Some(PREFIX_BYTES + length)),
-        // The protocol crates recognise an oversized message by this code.
-        length => {
-            Err(Status::out_of_range(format!("a message of {length} bytes is too long; {MESSAGE_BYTES_MAX} at most")))
-        }
-    }
-}
-
 /// Reads a unary call's message with its prefix, and ignores any bytes after it.
 pub async fn read(mut body: impl Wire, budget: Budget) -> Result<Buffer, Status> {
     let mut message = Buffer::new(budget);
@@ -169,7 +152,7 @@ pub async fn read(mut body: impl Wire, budget: Budget) -> Result<Buffer, Status>
                 // errors, and `h2` closes a connection with many errors.
                 drop(message);
                 while data(&mut body).await?.is_some() {}
-                return Err(Status::resource_exhausted(OVERLOADED));
+                return Err(overloaded());
             }
         }
     }
@@ -191,7 +174,7 @@ async fn forward(
                 is_over = false;
             }
             () = handler.closed() => break,
-            () = async { sleep(UNREAD_PATIENCE).await }, if is_over => return Err(Status::resource_exhausted(OVERLOADED)),
+            () = async { sleep(UNREAD_PATIENCE).await }, if is_over => return Err(overloaded()),
             bytes = data(&mut body), if is_open && !is_over => match bytes? {
                 Some(bytes) if waiting.add(&bytes, usize::MAX) => {}
                 Some(bytes) => {
@@ -212,6 +195,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+    use crate::budget::is_overloaded;
 
     fn wire(pieces: &[&[u8]]) -> impl Wire + use<> {
         let frames: Vec<_> = pieces.iter().map(|piece| Frame::data(Bytes::copy_from_slice(piece))).collect();

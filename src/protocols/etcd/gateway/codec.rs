@@ -7,7 +7,14 @@ use tonic::{
     codec::{DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::large_message::{LARGE_BYTES, offload_if_large};
+use super::shape::{self, DEPTH_MAX, Excess};
+use crate::{
+    errors,
+    large_message::{LARGE_BYTES, offload_if_large},
+};
+
+/// Maximum length of a parser's error in an answer.
+const ERROR_CHARS_MAX: usize = 500;
 
 /// The gRPC codec for calls whose response has the type `answer`.
 #[derive(Clone)]
@@ -60,20 +67,23 @@ pub fn decode(kind: MessageDescriptor, bytes: bytes::Bytes) -> Result<DynamicMes
 /// Parses a JSON message. Accepts both proto and camelCase field names, and ignores unknown fields.
 ///
 /// # Errors
-/// INVALID_ARGUMENT, with the parser's error.
+/// INVALID_ARGUMENT, with the parser's error, or if the JSON is too wide or too deep.
 pub fn from_json(message: MessageDescriptor, json: &[u8]) -> Result<DynamicMessage, Status> {
-    let value = serde_json::from_slice(json).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    from_value(message, value)
+    shape::check(json).map_err(|excess| match excess {
+        Excess::Width => errors::too_wide(message.name() == "TxnRequest"),
+        Excess::Depth => Status::invalid_argument(format!("the JSON is nested more than {DEPTH_MAX} deep")),
+    })?;
+    // Don't parse into a `serde_json::Value`. It would keep unknown fields, and under a reserved
+    // key it parses JSON inside a string, which the check doesn't count.
+    let mut parser = serde_json::Deserializer::from_slice(json);
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let parsed = DynamicMessage::deserialize_with_options(message, &mut parser, &options);
+    parsed.and_then(|message| parser.end().map(|()| message)).map_err(|error| invalid(&error))
 }
 
-/// Like [`from_json`], for a parsed value.
-///
-/// # Errors
-/// INVALID_ARGUMENT, with the parser's error.
-pub fn from_value(message: MessageDescriptor, value: serde_json::Value) -> Result<DynamicMessage, Status> {
-    let options = DeserializeOptions::new().deny_unknown_fields(false);
-    DynamicMessage::deserialize_with_options(message, value, &options)
-        .map_err(|error| Status::invalid_argument(error.to_string()))
+/// Converts the parser's error, which may quote a string of any length.
+pub fn invalid(error: &serde_json::Error) -> Status {
+    Status::invalid_argument(format!("{:.ERROR_CHARS_MAX$}", error.to_string()))
 }
 
 /// Writes a message as etcd does: with proto field names, and without default values.

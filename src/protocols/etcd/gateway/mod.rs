@@ -8,6 +8,7 @@ pub(crate) mod codec;
 mod monitoring;
 pub(crate) mod paths;
 mod schema;
+mod shape;
 mod state;
 
 use axum::{
@@ -22,18 +23,20 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get, post},
 };
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, stream};
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
 use ringfence_listen::{
+    body::{self, Unread},
     limits::{BODY_TIMEOUT, MESSAGE_BYTES_MAX},
     messages::Messages,
 };
 use ringfence_service::{reader::AnswerPermit, watch::Outbox};
+use serde::de::IgnoredAny;
 use serde_json::json;
 use tonic::{Code, Status, Streaming, client::Grpc, metadata::MetadataMap, service::Routes};
 
-pub(crate) use self::schema::descriptors;
+pub(crate) use self::schema::{SCHEMA, descriptors};
 use self::{
     codec::{Codec, from_json, to_json},
     state::Gateway,
@@ -97,14 +100,17 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     let codec = Codec { answer: method.output() };
     if method.is_client_streaming() {
         let mut input = JsonRequests { body: body.into_data_stream(), read: BytesMut::new(), message: method.input() };
-        let first = in_time(input.next()).await?.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
+        // Without a limit, a client that stalls in its request would keep the connection for ever.
+        let first = tokio::time::timeout(BODY_TIMEOUT, input.next()).await.map_err(|_| unread(Unread::TooSlow))?;
+        let first = first.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
         // Unreadable input ends the stream of requests.
         let rest = stream::unfold(input, |mut input| async { Some((input.next().await?.ok()?, input)) });
         let requests = tonic::Request::from_parts(metadata, head.extensions, stream::iter([first]).chain(rest));
         return Ok(lines(calls.streaming(requests, path, codec).await?, method.output()));
     }
-    let body = in_time(axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await?.map_err(|_| crate::errors::TOO_LARGE)?;
+    let body = body::read(body, REQUEST_BYTES_MAX).await.map_err(unread)?;
     let message = from_json(method.input(), if body.trim_ascii().is_empty() { b"{}" } else { &body })?;
+    drop(body);
     let request = tonic::Request::from_parts(metadata, head.extensions, message);
     if method.is_server_streaming() {
         return Ok(lines(calls.server_streaming(request, path, codec).await?, method.output()));
@@ -117,14 +123,15 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     Ok((head, held.map(Extension), text).into_response())
 }
 
-/// Without a limit, a client that stalls in its request would keep the connection for ever.
-async fn in_time<T>(reading: impl Future<Output = T>) -> Result<T, Status> {
-    tokio::time::timeout(BODY_TIMEOUT, reading).await.map_err(|_| {
-        Status::deadline_exceeded(format!(
+fn unread(why: Unread) -> Status {
+    match why {
+        Unread::TooLarge | Unread::Broken(_) => crate::errors::TOO_LARGE.into(),
+        Unread::Overloaded => crate::errors::TOO_MANY_REQUESTS.into(),
+        Unread::TooSlow => Status::deadline_exceeded(format!(
             "the request didn't arrive within {} s; nothing was done",
             BODY_TIMEOUT.as_secs()
-        ))
-    })
+        )),
+    }
 }
 
 /// Extracts gRPC metadata from the HTTP headers: `authorization`, and the headers with the
@@ -195,14 +202,13 @@ impl JsonRequests {
     /// Returns the next request as soon as it is complete.
     async fn next(&mut self) -> Option<Result<DynamicMessage, Status>> {
         loop {
-            let mut values = serde_json::Deserializer::from_slice(&self.read).into_iter::<serde_json::Value>();
+            let mut values = serde_json::Deserializer::from_slice(&self.read).into_iter::<IgnoredAny>();
             match values.next() {
-                Some(Ok(value)) => {
+                Some(Ok(IgnoredAny)) => {
                     let length = values.byte_offset();
-                    self.read.advance(length);
-                    return Some(codec::from_value(self.message.clone(), value));
+                    return Some(from_json(self.message.clone(), &self.read.split_to(length)));
                 }
-                Some(Err(error)) if !error.is_eof() => return Some(Err(Status::invalid_argument(error.to_string()))),
+                Some(Err(error)) if !error.is_eof() => return Some(Err(codec::invalid(&error))),
                 _ if self.read.len() > STREAMED_REQUEST_BYTES_MAX => return Some(Err(crate::errors::TOO_LARGE.into())),
                 _ => {}
             }

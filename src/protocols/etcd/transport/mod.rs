@@ -66,6 +66,16 @@ pub fn is_unary(path: &str) -> bool {
     unary::METHODS.has(path)
 }
 
+/// Decides whether a request for the method with this path may be decoded.
+///
+/// # Errors
+/// etcd's error if its lists have too many items, and `INTERNAL` if it is malformed.
+#[cfg(not(madsim))]
+pub fn check(path: &str, message: &[u8]) -> Result<(), Status> {
+    let too_wide = |_| errors::too_wide(path == "/etcdserverpb.KV/Txn");
+    crate::gateway::SCHEMA.check(path, message, ringfence_listen::limits::LIST_ITEMS_MAX, too_wide)
+}
+
 /// Whether a gRPC path belongs to etcd's API.
 #[cfg(not(madsim))]
 pub fn is_served(path: &str) -> bool {

@@ -90,6 +90,7 @@ impl Pipeline {
     pub async fn serve(&self, wire: impl Wire + 'static) {
         let rules = Rules {
             bytes_max: PIPELINE_MESSAGE_BYTES_MAX,
+            check: |message| crate::transport::check("/ringfence.v1.Pipeline/Open", message),
             is_question: |request: &v1::PipelineRequest| request.calls.is_empty(),
             silence_max: Some(LINK_SILENCE_MAX),
         };

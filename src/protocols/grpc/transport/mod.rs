@@ -26,6 +26,8 @@ mod refusals;
 mod router;
 #[cfg(not(madsim))]
 mod unary;
+#[cfg(not(madsim))]
+mod width;
 
 #[cfg(not(madsim))]
 pub use calls::{calls, is_unary, kind};
@@ -37,3 +39,11 @@ pub use delivery::{deliver, deliver_response};
 pub use ringfence_listen::attended::noted;
 #[cfg(madsim)]
 pub use router::routes;
+#[cfg(not(madsim))]
+pub use width::check;
+
+/// Passes every message, because simulated clients send no wide ones.
+#[cfg(madsim)]
+pub(crate) fn check(_path: &str, _message: &[u8]) -> Result<(), tonic::Status> {
+    Ok(())
+}

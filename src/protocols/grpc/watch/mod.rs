@@ -88,6 +88,7 @@ impl Frontend {
     pub async fn serve_watches(&self, wire: impl ringfence_link::Wire + 'static) {
         let rules = ringfence_link::Rules {
             bytes_max: MESSAGE_BYTES_MAX,
+            check: |message| crate::transport::check("/ringfence.v1.Watch/Watch", message),
             is_question: |request: &v1::WatchRequest| request.request.is_none(),
             // A client that has stopped reading also stops pinging, so silence must not close the
             // link.

@@ -1,7 +1,7 @@
 //! A parsed request, and helpers that all handlers share.
 
 use axum::{
-    body::{Body, HttpBody, to_bytes},
+    body::{Body, HttpBody},
     http::{
         HeaderMap, HeaderName, HeaderValue, StatusCode,
         header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, USER_AGENT},
@@ -9,17 +9,18 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use http_body_util::LengthLimitError;
 use parking_lot::Mutex;
 use ringfence_core::{
     levels::LEVEL_NEWEST,
     limits::{self, OWNER_BYTES_MAX},
 };
-use ringfence_listen::Line;
-use ringfence_listen::limits::BODY_TIMEOUT;
+use ringfence_listen::{
+    Line,
+    body::{self, Unread},
+    limits::BODY_TIMEOUT,
+};
 use ringfence_service::{Freshness, Remark, Service};
 use serde::Serialize;
-use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -87,7 +88,7 @@ impl Ask {
     /// Reads the whole body, up to the size limit of a value.
     ///
     /// # Errors
-    /// Fails if the body is too large, breaks off, or times out.
+    /// Fails if the body is too large, breaks off, times out, or finds no memory.
     pub async fn value(&mut self) -> Result<Bytes, Problem> {
         let most = limits::at(LEVEL_NEWEST).value_bytes_max;
         let body = std::mem::take(self.body.get_mut());
@@ -98,15 +99,15 @@ impl Ask {
         if body.size_hint().lower() > most as u64 {
             return Err(too_large());
         }
-        match timeout(BODY_TIMEOUT, to_bytes(body, most)).await {
-            Ok(Ok(bytes)) => Ok(bytes),
-            Ok(Err(error)) if is_too_large(&error) => Err(too_large()),
-            Ok(Err(error)) => Err(Problem::invalid(format!("the body broke off: {error}; nothing was done"))),
-            Err(_) => {
+        body::read(body, most).await.map_err(|why| match why {
+            Unread::TooLarge => too_large(),
+            Unread::Overloaded => crate::problem::overloaded("requests"),
+            Unread::Broken(error) => Problem::invalid(format!("the body broke off: {error}; nothing was done")),
+            Unread::TooSlow => {
                 let detail = format!("the body didn't end within {} s; nothing was done", BODY_TIMEOUT.as_secs());
-                Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "REQUEST_TOO_SLOW", detail))
+                Problem::new(StatusCode::REQUEST_TIMEOUT, "REQUEST_TOO_SLOW", detail)
             }
-        }
+        })
     }
 
     /// Responds with JSON, or with 304 if the client's ETag matches.
@@ -173,8 +174,4 @@ impl Ask {
 pub fn done(answer: &impl Serialize) -> Answer {
     let body = serde_json::to_vec(answer).map_err(|_| Problem::unexpected())?;
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
-}
-
-fn is_too_large(error: &axum::Error) -> bool {
-    std::error::Error::source(error).is_some_and(|cause| cause.is::<LengthLimitError>())
 }

@@ -62,11 +62,13 @@ pub fn to_reply(value: &Value, overlay: &mut Overlay<'_>, depth: usize) -> Answe
             }
             (None, None) => {
                 overlay.spend(ITEM_BYTES)?;
-                let items = table.sequence_values::<Value>().map(|item| match item {
-                    Ok(item) => to_reply(&item, overlay, depth + 1),
-                    Err(error) => Err(Error::new(format!("ERR {error}"))),
-                });
-                return items.collect::<Result<_, _>>().map(Reply::Array);
+                // An empty `Vec` would grow to four items at once, which the budget doesn't count.
+                let mut items = Vec::with_capacity(table.raw_len().min(4));
+                for item in table.sequence_values::<Value>() {
+                    let item = item.map_err(|error| Error::new(format!("ERR {error}")))?;
+                    items.push(to_reply(&item, overlay, depth + 1)?);
+                }
+                return Ok(Reply::Array(items));
             }
         },
         _ => Reply::Nil,
@@ -74,6 +76,6 @@ pub fn to_reply(value: &Value, overlay: &mut Overlay<'_>, depth: usize) -> Answe
     overlay.spend(reply.bytes()).map(|()| reply)
 }
 
-pub fn text_in(table: &Table, field: &str) -> Option<String> {
+fn text_in(table: &Table, field: &str) -> Option<String> {
     table.raw_get::<Value>(field).ok()?.as_string().map(mlua::LuaString::to_string_lossy)
 }

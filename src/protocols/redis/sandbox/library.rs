@@ -6,10 +6,12 @@
 
 use mlua::{Error, Function, Lua, LuaString, MultiValue, Table, Value};
 
-use super::{convert::text_in, pattern::find};
+use super::pattern::find;
 use crate::{budget::Budget, scripts::hash_of};
 
 const BASE: &[&str] = &["assert", "ipairs", "next", "pairs", "select", "tonumber", "tostring", "type"];
+/// Maximum bytes of a script's own error message that are sent to the client.
+pub const MESSAGE_BYTES_MAX: usize = 4096;
 /// Maximum number of values that `unpack` returns. mlua keeps those values on a stack with 8000
 /// slots.
 const UNPACKED_MAX: i64 = 7000;
@@ -86,9 +88,16 @@ impl std::fmt::Display for Raised {
 impl std::error::Error for Raised {}
 
 fn raise(_: &Lua, value: Value) -> mlua::Result<()> {
-    Err(match value.as_table().and_then(|table| text_in(table, "err")) {
-        Some(text) => Error::external(Raised(text)),
-        None => Error::runtime(value.to_string()?),
+    // Copy only what the client will get. A message may have megabytes.
+    let shown = |text: &LuaString| {
+        let text = text.as_bytes();
+        String::from_utf8_lossy(&text[..text.len().min(MESSAGE_BYTES_MAX)]).into_owned()
+    };
+    let raised = value.as_table().and_then(|table| table.raw_get::<Value>("err").ok());
+    Err(match (raised, value) {
+        (Some(Value::String(text)), _) => Error::external(Raised(shown(&text))),
+        (_, Value::String(text)) => Error::runtime(shown(&text)),
+        (_, other) => Error::runtime(other.to_string()?),
     })
 }
 

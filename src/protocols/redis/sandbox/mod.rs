@@ -14,7 +14,7 @@ use std::cell::{Cell, RefCell};
 use bytes::Bytes;
 use mlua::{HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Value, VmState, chunk::ChunkMode};
 
-use self::library::Raised;
+use self::library::{MESSAGE_BYTES_MAX, Raised};
 use crate::{
     budget::{Budget, Exceeded},
     commands::{self, Action},
@@ -27,8 +27,6 @@ use crate::{
 /// The number of Lua instructions between two checks of the time limit. It is small, because one
 /// instruction can compare megabytes.
 const INSTRUCTIONS_PER_CHECK: u32 = 10;
-/// Maximum bytes of a script's own error message that are sent to the client.
-const MESSAGE_BYTES_MAX: usize = 4096;
 const OUT_OF_TIME: &str = "the script is out of time";
 
 /// One call of a script.

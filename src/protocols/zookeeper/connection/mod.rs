@@ -271,7 +271,7 @@ impl<'a> Connection<'a> {
             }
             match request {
                 Ok(Request::Ping) => self.pings.push(xid),
-                request => self.queue.push(xid, request, bytes, now, self.client.read_only),
+                request => self.queue.push(xid, request, now, self.client.read_only),
             }
         }
         Ok(())

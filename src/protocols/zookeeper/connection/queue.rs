@@ -74,16 +74,10 @@ impl Queue {
         self.slots.front().is_some_and(|head| head.number <= self.newest_sent || matches!(head.stage, Stage::Reading))
     }
 
-    pub fn push(
-        &mut self,
-        xid: i32,
-        request: Result<Request, Malformed>,
-        bytes: usize,
-        arrived: Instant,
-        read_only: bool,
-    ) {
+    pub fn push(&mut self, xid: i32, request: Result<Request, Malformed>, arrived: Instant, read_only: bool) {
         self.newest += 1;
         let op = request.as_ref().map_or(op::ERROR, Request::op);
+        let bytes = size_of::<Slot>() + request.as_ref().map_or(0, Request::heap_bytes);
         let stage = match request {
             Err(_) => Stage::Done(0, Err(code::MARSHALLING)),
             Ok(request) if read_only && (op == op::SYNC || writes::is_write(&request)) => {
@@ -95,7 +89,6 @@ impl Queue {
             }
             Ok(request) => Stage::Read(request),
         };
-        let bytes = bytes + size_of::<Slot>();
         self.bytes += bytes;
         self.slots.push_back(Slot { xid, op, number: self.newest, arrived, stage, bytes });
     }
