@@ -9,7 +9,10 @@
 //! [database](ringfence_bolt) in etcd's format, which stores the keys; the frames have no records
 //! for those keys. At the very end comes a SHA-256 digest.
 
-use std::io::{self, Cursor, Read};
+use std::{
+    fmt,
+    io::{self, Cursor, Read},
+};
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -52,7 +55,8 @@ impl<R: Read> BackupReader<R> {
     /// Opens a backup, and reads its header.
     ///
     /// # Errors
-    /// - [`io::ErrorKind::Unsupported`] if this version doesn't know the backup's format.
+    /// - [`io::ErrorKind::Unsupported`] if this version doesn't know the backup's format, or if the
+    ///   input is [`Packed`].
     /// - [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the input is damaged
     ///   or isn't a backup. The message gives the position of the damage.
     /// - Any I/O error from `input`.
@@ -140,6 +144,55 @@ fn unknown_format(format: u32) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, what)
 }
 
+/// The error for a compressed file or an archive. The backup inside may well be intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Packed {
+    what: &'static str,
+    /// The command that unpacks it.
+    command: &'static str,
+}
+
+impl Packed {
+    /// The number of a file's first bytes that hold any of the signatures.
+    const BYTES: u64 = 262;
+    /// Each signature's offset and bytes, what it marks, and the command that unpacks that.
+    const SIGNATURES: [(usize, &[u8], &str, &str); 8] = [
+        (257, b"ustar", "a tar archive", "tar -xf"),
+        (0, b"\x1f\x8b", "compressed with gzip", "gzip -dc"),
+        (0, b"PK\x03\x04", "a zip archive", "unzip"),
+        (0, b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc"),
+        (0, b"\xfd7zXZ\0", "compressed with xz", "xz -dc"),
+        (0, b"BZh", "compressed with bzip2", "bzip2 -dc"),
+        (0, b"\x04\x22\x4d\x18", "compressed with lz4", "lz4 -dc"),
+        (0, b"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "7z x"),
+    ];
+
+    fn detect(begins: &[u8]) -> Option<Self> {
+        let has = |at: usize, signature: &[u8]| begins.get(at..).is_some_and(|rest| rest.starts_with(signature));
+        let (_, _, what, command) = Self::SIGNATURES.into_iter().find(|(at, signature, ..)| has(*at, signature))?;
+        // A backup's own bytes may look like tar's signature.
+        (!begins.starts_with(MAGIC)).then_some(Self { what, command })
+    }
+
+    /// Returns the cause of a reader's error, if that is a packed file.
+    pub fn of(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref().copied()
+    }
+
+    /// Says what the operator should do.
+    pub fn advice(&self) -> String {
+        format!("unpack it first, as with `{}`, and use the file inside", self.command)
+    }
+}
+
+impl fmt::Display for Packed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it is {}", self.what)
+    }
+}
+
+impl std::error::Error for Packed {}
+
 /// Skips the database that precedes the frames, if there is one. Returns any bytes of the frames
 /// that were already consumed from `input`, and the size of the database in bytes.
 fn pass_database(input: &mut impl Read) -> io::Result<(Vec<u8>, u64)> {
@@ -147,7 +200,11 @@ fn pass_database(input: &mut impl Read) -> io::Result<(Vec<u8>, u64)> {
     input.take(1).read_to_end(&mut begins)?;
     // A database begins with the number of its first page, which is 0. Frames begin with a letter.
     if begins != [0] {
-        return Ok((begins, 0));
+        input.take(Packed::BYTES - 1).read_to_end(&mut begins)?;
+        return match Packed::detect(&begins) {
+            Some(packed) => Err(io::Error::new(io::ErrorKind::Unsupported, packed)),
+            None => Ok((begins, 0)),
+        };
     }
     input.take(Meta::BYTES as u64 - 1).read_to_end(&mut begins)?;
     let Some(meta) = Meta::read(&begins) else { return Ok((begins, 0)) };

@@ -185,6 +185,27 @@ async fn a_damaged_or_truncated_backup_is_refused() {
 }
 
 #[tokio::test]
+async fn a_packed_backup_is_not_called_damaged() {
+    let new = TestCluster::prepare(TestCluster::steady(1).name("new"));
+    let (cli, config) = (Cli::of(&new), path(new.node(1).config()));
+    let (_directory, file) = place();
+    let backup = fs::read(crate::common::BACKUP).unwrap();
+    let mut gzip = Vec::new();
+    std::io::copy(&mut flate2::read::GzEncoder::new(&backup[..], flate2::Compression::fast()), &mut gzip).unwrap();
+    let tar = [format!("{:\0<257}{:\0<255}", "RF.backup", "ustar").as_bytes(), &backup].concat();
+    let zip = [b"PK\x03\x04", &backup[..]].concat();
+    for (bytes, cause) in [(gzip, "compressed with gzip"), (tar, "a tar archive"), (zip, "a zip archive")] {
+        fs::write(&file, bytes).unwrap();
+        let failure = cli.fails(3, &["backup", "inspect", path(&file)]).await;
+        let output = ringfenced(&["restore", path(&file), "--config", config]).await;
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        for said in [failure.to_string(), text(&output.stderr)] {
+            assert!(said.contains(cause) && said.contains("unpack it") && !said.contains("earlier backup"), "{said}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn existing_files_and_data_are_not_replaced() {
     let cluster = TestCluster::start(1).await;
     let (directory, file) = place();

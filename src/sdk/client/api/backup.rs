@@ -188,9 +188,9 @@ pub struct BackupSummary {
 /// Reads a whole backup file and verifies each part. This function blocks.
 ///
 /// # Errors
-/// [`std::io::ErrorKind::Unsupported`] for an etcd snapshot; [`std::io::ErrorKind::InvalidData`] or
-/// [`std::io::ErrorKind::UnexpectedEof`], with the position, if the file is damaged or truncated;
-/// otherwise any error from reading `input`.
+/// [`std::io::ErrorKind::Unsupported`] for an etcd snapshot, a compressed file or an archive;
+/// [`std::io::ErrorKind::InvalidData`] or [`std::io::ErrorKind::UnexpectedEof`], with the position,
+/// if the file is damaged or truncated; otherwise any error from reading `input`.
 #[cfg(feature = "backup-files")]
 pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummary> {
     let ringfence_proto::backup::Summary { header, bytes, claims, checksum } = ringfence_proto::backup::inspect(input)?;

@@ -46,7 +46,7 @@ Examples:
   ringfence --json backup inspect ringfence.backup | jq .taken_wall_ms
   gzip -dc ringfence.backup.gz | ringfence backup inspect -
 
-Exit code 0: the file is intact. 3: it is damaged or was cut off.")]
+Exit code 0: the file is intact. 3: it is damaged, was cut off, or must be unpacked first.")]
     Inspect {
         /// The file; `-` is standard input.
         file: PathBuf,

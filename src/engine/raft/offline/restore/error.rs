@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use ringfence_core::backup::BadJump;
+use ringfence_proto::backup::Packed;
 
 use crate::{StartError, offline::check::CheckError};
 
@@ -15,6 +16,8 @@ pub enum RestoreError {
     Damaged { file: PathBuf, error: io::Error },
     #[error("{file}: {error}; restore it with the version that wrote it, or a newer one", file = .file.display())]
     Format { file: PathBuf, error: io::Error },
+    #[error("{file}: {packed}; {advice}", file = .file.display(), advice = .packed.advice())]
+    Packed { file: PathBuf, packed: Packed },
     #[error("{file}: {error}; change or delete them in etcd, and take another snapshot", file = .file.display())]
     Unfit { file: PathBuf, error: io::Error },
     #[error(transparent)]
@@ -46,6 +49,9 @@ pub enum RestoreError {
 
 /// Classifies an error from reading the source of a restore.
 pub fn unreadable(file: PathBuf, error: io::Error) -> RestoreError {
+    if let Some(packed) = Packed::of(&error) {
+        return RestoreError::Packed { file, packed };
+    }
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => RestoreError::Damaged { file, error },
         io::ErrorKind::Unsupported => RestoreError::Format { file, error },

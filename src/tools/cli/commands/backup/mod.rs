@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use ringfence_client::{Backup, BackupSummary, inspect_backup};
 use ringfence_machine::page_cache;
+use ringfence_proto::backup::Packed;
 use tokio::sync::mpsc::{Receiver, channel};
 
 use self::target::{Partial, Target, may_replace};
@@ -145,8 +146,13 @@ fn inspect(file: &Path) -> Result<BackupSummary, Failure> {
 fn unreadable(file: &Path, error: &io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(file, &error.to_string()),
-        io::ErrorKind::Unsupported => Failure::no("BACKUP_FORMAT", format!("{}: {error}", file.display()))
-            .next("use the programs of the version that wrote it, or a newer one"),
+        io::ErrorKind::Unsupported => {
+            let failure = Failure::no("BACKUP_FORMAT", format!("{}: {error}", file.display()));
+            match Packed::of(error) {
+                Some(packed) => failure.next(packed.advice()),
+                None => failure.next("use the programs of the version that wrote it, or a newer one"),
+            }
+        }
         _ => Failure::io(&file.display().to_string(), error),
     }
 }
