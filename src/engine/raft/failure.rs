@@ -5,6 +5,17 @@ use std::{io, sync::OnceLock};
 use rustix::io::Errno;
 use tokio::sync::Notify;
 
+/// The modules of openraft that log an error for each call or task that finds Raft's core stopped.
+pub const ECHOING_TARGETS: [&str; 4] = [
+    "openraft::raft::raft_inner",
+    "openraft::raft::stream_append",
+    "openraft::core::heartbeat::worker",
+    "openraft::core::sm::handle",
+];
+
+/// Marks the one error of those modules that doesn't follow from a stop.
+pub const NO_ECHO: &str = "while RaftCore is running";
+
 /// A node's fatal error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {

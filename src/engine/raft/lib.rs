@@ -44,7 +44,7 @@ mod storage;
 pub mod types;
 
 pub use errors::{BootstrapError, StartError};
-pub use failure::{Ending, Failure, Stop};
+pub use failure::{ECHOING_TARGETS, Ending, Failure, NO_ECHO, Stop};
 pub use node::Node;
 pub use settings::{DataPlace, NodeSettings};
 pub use storage::backends::memory::MemoryDisk;

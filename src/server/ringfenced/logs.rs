@@ -2,10 +2,19 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 
+use ringfence_raft::{ECHOING_TARGETS, NO_ECHO};
 use ringfence_server::config::{LogFormat, Settings};
 use ringfence_service::trace::SPANS;
-use tracing::{Level, level_filters::LevelFilter};
-use tracing_subscriber::{Layer, filter::Targets, fmt, layer::SubscriberExt, registry, util::SubscriberInitExt};
+use tracing::{Event, Level, Subscriber, field::Field, level_filters::LevelFilter};
+use tracing_subscriber::{
+    Layer,
+    filter::Targets,
+    fmt::{self, FmtContext, FormatEvent, FormatFields, format::Writer},
+    layer::SubscriberExt,
+    registry,
+    registry::LookupSpan,
+    util::SubscriberInitExt,
+};
 
 use crate::{
     output::complain,
@@ -21,6 +30,33 @@ const SERVER: &str = "ringfence_server";
 /// The prefix of the log targets of all our crates.
 const CRATES: &str = "ringfence_";
 
+/// Drops the errors that only repeat that Raft's core has stopped. Any call in flight causes them
+/// at a clean stop. If the core stops for a fault, the core itself logs that fault.
+///
+/// It wraps the format, because a layer's filter that rejects an event by its message also loses
+/// the thread's next event.
+struct WithoutEchoes<F>(F);
+
+impl<S, N, F> FormatEvent<S, N> for WithoutEchoes<F>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+    F: FormatEvent<S, N>,
+{
+    fn format_event(&self, context: &FmtContext<'_, S, N>, line: Writer<'_>, event: &Event<'_>) -> std::fmt::Result {
+        if is_echo(event) { Ok(()) } else { self.0.format_event(context, line, event) }
+    }
+}
+
+fn is_echo(event: &Event<'_>) -> bool {
+    if *event.metadata().level() != Level::ERROR || !ECHOING_TARGETS.contains(&event.metadata().target()) {
+        return false;
+    }
+    let mut text = String::new();
+    event.record(&mut |_: &Field, value: &dyn std::fmt::Debug| text += &format!("{value:?}"));
+    !text.contains(NO_ECHO)
+}
+
 /// Starts logging. Returns the trace exporter, if traces are configured. Call it once.
 pub fn start(settings: &Settings) -> Option<Collector> {
     let level = &settings.log_level;
@@ -30,10 +66,12 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     let filter = expand(&directives.parse::<Targets>().unwrap_or_default());
     let lines = fmt::layer().with_writer(|| ringfence_console::Log);
     let lines = match settings.log_format {
-        LogFormat::Text => {
-            lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).with_target(false).boxed()
-        }
-        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Text => lines
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .with_target(false)
+            .map_event_format(WithoutEchoes)
+            .boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).map_event_format(WithoutEchoes).boxed(),
     };
     let (traces, wrong) = match traces::begin(settings) {
         Ok(traces) => (traces, None),
@@ -105,6 +143,19 @@ mod tests {
     fn spans_are_logged_only_if_a_directive_names_them() {
         assert!(!logs("trace", SPANS, Level::INFO));
         assert!(logs("info,ringfence::spans=info", SPANS, Level::INFO));
+    }
+
+    #[test]
+    fn only_the_echoes_of_a_stopped_core_are_dropped() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = fmt::layer().with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(registry().with(lines.map_event_format(WithoutEchoes)), || {
+            tracing::error!(target: ECHOING_TARGETS[0], "failed to receive from RaftCore: None");
+            tracing::error!(target: ECHOING_TARGETS[0], "response dropped while RaftCore is running");
+            tracing::error!("RaftCore::main error: the disk has failed");
+        });
+        let logged = std::fs::read_to_string(file.path()).unwrap();
+        assert!(logged.lines().count() == 2 && !logged.contains("failed to receive"), "{logged}");
     }
 
     #[test]

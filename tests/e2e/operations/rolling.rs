@@ -21,6 +21,10 @@ async fn each_node_is_restarted_once_and_the_leader_last() {
     assert_eq!(led, [false, false, true], "{steps:?}");
     assert!(steps.iter().all(|(_, _, idle)| !idle), "somebody wrote all the time: {steps:?}");
     load.check(&cluster).await;
+    for node in cluster.nodes() {
+        let log = std::fs::read_to_string(node.log()).unwrap();
+        assert!(!log.contains("ERROR"), "a clean stop logs no error: {log}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
