@@ -309,7 +309,7 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         moments: schedule.has_moments(),
         fates: schedule.profile == Profile::Fates,
         may_fill_state: schedule.may_fill_state(),
-        repairs: schedule.profile == Profile::Damage,
+        repairs: schedule.has_damage(),
         without,
     }
 }

@@ -1,8 +1,11 @@
-//! Injects the faults of the profile `damage`. No operator touches a damaged member: a supervisor
-//! restarts it after each exit, and it must return by itself.
+//! Injects damage to files. No operator touches a damaged member: a supervisor restarts it after
+//! each exit, and it must return by itself.
 
 use super::{Fault, Kept, Ms, fields::Part, injection::Injection, operator::Operator};
-use crate::{history::Server, world::World};
+use crate::{
+    history::Server,
+    world::{AMPLE_ROOM, World},
+};
 
 const RESTART_PAUSE: Ms = Ms(250);
 
@@ -46,6 +49,16 @@ impl<T: super::Target> DiskDamage<'_, T> {
                 };
                 operator.await_return(id, self.await_repair(id)).await;
                 return is_damaged;
+            }
+            Fault::DeletedLog { .. } if world.takes_part(id) && operator.may_lose(id) => {
+                world.suspect_disk(id, true);
+                disk.delete_log();
+                operator.await_return(id, self.await_repair(id)).await;
+            }
+            Fault::LowSpace { free_mib, ms, .. } => {
+                disk.set_room(u64::from(free_mib) << 20);
+                injection.sleep(ms).await;
+                disk.set_room(AMPLE_ROOM);
             }
             Fault::DamagedMajority { more, ms, .. } => return self.damage_majority(id, more, ms).await,
             _ => return false,

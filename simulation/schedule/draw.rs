@@ -108,6 +108,7 @@ impl Schedule {
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);
         schedule.damage(&mut faults);
+        schedule.damage_beside_election(&mut faults);
         schedule.slow_disks(&mut faults);
         // These profiles never start at an older feature level, because they test features that
         // need the newest level: the patterns, instance ids, and the comparison of state hashes.

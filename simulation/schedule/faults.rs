@@ -511,6 +511,16 @@ faults! {
         whom: Whom,
         part: Part,
     }
+    /// The log of a running server is deleted, and the server must write it anew.
+    DeletedLog = "deleted-log" in Mishaps {
+        whom: Whom,
+    }
+    /// A disk has less free space than its server's reserve. The server goes on running.
+    LowSpace = "low-space" in Mishaps {
+        whom: Whom,
+        free_mib: u32,
+        ms: Ms,
+    }
     /// A server restarts, and one read of its disk fails.
     FailedRead = "failed-read" in Mishaps {
         whom: Whom,

@@ -110,6 +110,51 @@ impl Schedule {
         }
     }
 
+    /// In some seeds, damages a running server's log, often on a disk that is short of space, and
+    /// changes the leader before that server has written its files anew.
+    pub(super) fn damage_beside_election(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "damage beside an election");
+        let percent = match self.profile {
+            Profile::Damage => 70,
+            Profile::Default | Profile::Disk | Profile::Five | Profile::Storm => 25,
+            _ => 0,
+        };
+        if !chance.percent(percent) || self.millis() < 2 * FIRST_MS {
+            return;
+        }
+        if self.profile != Profile::Damage {
+            // These faults expect a server that doesn't repair itself.
+            faults.retain(|(_, fault)| !loses_disk(fault) && fault.family() != Family::Mishaps);
+        }
+        let at = chance.between(FIRST_MS / 2, self.millis() - FIRST_MS);
+        let whom = if chance.percent(75) { Whom::Follower(1) } else { Whom::Leader };
+        // Only the next check finds a flipped bit, but the next write finds a deleted log.
+        let (damage, found_ms) = match chance.percent(60) {
+            true => (Fault::Decay { whom, part: Part::Record }, chance.between(500, 2_000)),
+            false => (Fault::DeletedLog { whom }, chance.log_uniform(1, 500)),
+        };
+        faults.push((When::At(at), damage));
+        if chance.percent(70) {
+            let free_mib = if chance.percent(75) { 0 } else { 32 };
+            faults.push((When::At(at), Fault::LowSpace { whom, free_mib, ms: Ms(chance.between(2_500, 5_000)) }));
+        }
+        let down_ms = Ms(chance.log_uniform(500, 3_000));
+        let election = match chance.between(0, 2) {
+            0 => Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms },
+            1 => Fault::Pause { whom: Whom::Leader, ms: down_ms },
+            _ => Fault::Transfer { to: Whom::Follower(2) },
+        };
+        faults.push((When::At(at + found_ms), election));
+    }
+
+    /// Returns true if the servers must check their files, and repair them by themselves.
+    #[must_use]
+    pub fn has_damage(&self) -> bool {
+        let needs_it =
+            |fault: &Fault| matches!(fault, Fault::Decay { .. } | Fault::DeletedLog { .. } | Fault::LowSpace { .. });
+        self.profile == Profile::Damage || self.faults.iter().any(|timed| needs_it(&timed.fault))
+    }
+
     fn any_server(&self, chance: &mut Chance) -> Whom {
         if chance.percent(40) { Whom::Leader } else { Whom::Server(chance.between(1, self.servers.into())) }
     }

@@ -88,6 +88,8 @@ impl Fault {
                 format!("a majority of servers, {it} among them, and up to {more} more have damaged logs for {ms}")
             }
             Decay { part, .. } => format!("{it} runs while a bit flips in a {}", super::fields::Field::show(part)),
+            DeletedLog { .. } => format!("{it} runs while its log is deleted"),
+            LowSpace { free_mib, ms, .. } => format!("{it} has only {free_mib} MiB of free space for {ms}"),
             FailedRead { reads, down_ms, .. } => {
                 format!("{it} restarts after {down_ms}, and a read fails after {reads} others")
             }

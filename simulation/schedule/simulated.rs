@@ -136,6 +136,8 @@ impl SimulatedTarget {
             Fault::DamagedStart { .. }
             | Fault::DamagedMajority { .. }
             | Fault::Decay { .. }
+            | Fault::DeletedLog { .. }
+            | Fault::LowSpace { .. }
             | Fault::FailedRead { .. } => {
                 record.effective(DiskDamage { world, operator, injection }.inject(&fault, id).await);
             }

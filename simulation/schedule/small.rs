@@ -168,6 +168,7 @@ impl Schedule {
             Profile::Default | Profile::Storm if chance.percent(30) => self.upgrade(faults),
             _ => {}
         }
+        self.damage_beside_election(faults);
     }
 
     /// Adds what every cluster meets: a deploy, a paused or crashed leader, and a follower that

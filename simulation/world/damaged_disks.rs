@@ -4,6 +4,9 @@ use ringfence_raft::{Node, read_log};
 
 use super::{Kept, World};
 
+/// The free space of a disk that may run short. A server monitors only a disk with a limit.
+pub const AMPLE_ROOM: u64 = 1 << 40;
+
 impl World {
     /// Flips a bit in a durable record, `back` places before the log's end. Returns its index.
     #[must_use]

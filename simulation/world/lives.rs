@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tracing::info;
 
 use super::{
-    Machine, Setup, World,
+    AMPLE_ROOM, Machine, Setup, World,
     addresses::{CLIENT_PORT, PEER_PORT, address, ip, member, redis_address, zookeeper_address},
     observer::{ReplicaObserver, Unrecorded},
     setup::RESTORED,
@@ -154,6 +154,9 @@ impl World {
             server.failure = None;
             server.excused = server.disk.is_failing() && !plant!(FailingDiskNotExcused);
             server.stop = Some(stop);
+            if self.plan().repairs {
+                server.disk.set_room(server.disk.room().min(AMPLE_ROOM));
+            }
             (node, server.life, self.settings(id, server), stopped)
         };
         let level = Level { at: self.recorder().now(), server: id, level: settings.node.level };

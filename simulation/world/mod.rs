@@ -56,6 +56,7 @@ mod state;
 pub use crate::{history::Machine, schedule::Kept};
 pub use addresses::{member, redis_address, zookeeper_address};
 pub use clients::{client, endpoint, status, until};
+pub use damaged_disks::AMPLE_ROOM;
 pub use direct_calls::Unanswered;
 pub use fates::{Disturbance, MessageFaults, Odds, Trouble};
 pub use plan::Plan;

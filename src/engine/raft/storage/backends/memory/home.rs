@@ -26,11 +26,17 @@ impl MemoryDisk {
         member_file.as_mut().map(|bytes| flip(bytes, flipped)).is_some()
     }
 
-    /// Whether a record, a snapshot or the member file still has a flipped bit.
+    /// Deletes the log's file under a running member.
+    pub fn delete_log(&self) {
+        self.inner.lock().is_log_deleted = true;
+    }
+
+    /// Whether the log is still deleted, or any file still has a flipped bit.
     pub fn is_damaged(&self) -> bool {
         let inner = self.inner.lock();
         let snapshots = inner.files.iter().filter(|(name, _)| name.ends_with(SUFFIX)).map(|(_, bytes)| bytes);
-        inner.rotten_from(0).is_some() || snapshots.chain(&inner.member_file).any(|bytes| inner.flipped.contains(bytes))
+        let has_flipped_file = snapshots.chain(&inner.member_file).any(|bytes| inner.flipped.contains(bytes));
+        inner.is_log_deleted || inner.rotten_from(0).is_some() || has_flipped_file
     }
 
     /// Makes one read fail, after this many others. `None` calls that off.
@@ -104,6 +110,7 @@ impl Home for Handle {
         self.step(|inner| {
             inner.evidence.insert(folder.to_owned(), true);
             (inner.log, inner.synced, inner.pending) = Default::default();
+            inner.is_log_deleted = false;
         })?;
         self.step(|inner| (inner.files, inner.unwritten) = Default::default())
     }

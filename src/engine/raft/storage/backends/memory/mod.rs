@@ -4,6 +4,7 @@
 //! - A failed sync stores any part of its data. The rest stays readable, but no later sync stores
 //!   it. It is gone once the cache is dropped or the power is cut, even if later data was synced.
 //! - A rename whose sync fails has still happened.
+//! - A deleted log still works for the process that has it open, but no restart finds it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,6 +49,8 @@ struct Inner {
     unwritten: BTreeSet<String>,
     /// The records in which a bit has flipped, as they are now.
     rotten: BTreeMap<u64, Bytes>,
+    /// Whether the log's file has lost its name. Syncs succeed then, and store nothing.
+    is_log_deleted: bool,
     /// The contents of the files in which a bit has flipped.
     flipped: Vec<Bytes>,
     member_file: Option<Bytes>,
@@ -77,7 +80,9 @@ impl Inner {
             self.store(self.generation as usize % (self.pending.len() + 1));
             return Err(failed_sync());
         }
-        self.store(usize::MAX);
+        if !self.is_log_deleted {
+            self.store(usize::MAX);
+        }
         Ok(())
     }
 
@@ -147,6 +152,9 @@ impl MemoryDisk {
     /// does on a real disk.
     pub(crate) fn reload_log(&self) -> io::Result<()> {
         let mut inner = self.inner.lock();
+        if inner.is_log_deleted {
+            return Err(deleted().into());
+        }
         inner.sync_log()?;
         #[cfg(madsim)]
         if (&inner.log.records, &inner.log.marks) != (&inner.synced.records, &inner.synced.marks) {
@@ -284,6 +292,10 @@ fn rotten(index: u64) -> io::Error {
     Flaw::new(LOG.as_ref(), &format!("record {index} is damaged")).into()
 }
 
+fn deleted() -> Flaw {
+    Flaw::new(LOG.as_ref(), "it was deleted")
+}
+
 fn no_file(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file"))
 }
@@ -373,6 +385,14 @@ impl LogEngine for Handle {
         self.write(&[Write::Remove { indexes: indexes.start..end }]).map(|()| end)
     }
 
+    fn verify(&self) -> Result<(), Flaw> {
+        if self.is_in_place() { Ok(()) } else { Err(deleted()) }
+    }
+
+    fn is_in_place(&self) -> bool {
+        !self.disk.inner.lock().is_log_deleted
+    }
+
     fn check(&self, _pace: &Pace<'_>) -> io::Result<()> {
         self.reading(|inner| inner.rotten_from(0))?.map_or(Ok(()), |index| Err(rotten(index)))
     }
@@ -381,7 +401,11 @@ impl LogEngine for Handle {
         if let Some(index) = self.with(|inner| inner.rotten_from(first))? {
             return Ok(Err(rotten(index)));
         }
+        if self.disk.room() == 0 {
+            return Ok(Err(full()));
+        }
         self.write(&[Write::Remove { indexes: 0..first }])?;
+        self.with(|inner| inner.is_log_deleted = false)?;
         self.sync().map(Ok)
     }
 
