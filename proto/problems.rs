@@ -97,7 +97,9 @@ pub fn find(statuses: &[MemberStatus], wall_ms: u64) -> Vec<Found> {
 /// Only a leader can readmit the voters that lost their data, and no leader can be elected, so the
 /// cluster would wait forever.
 pub fn rescue(statuses: &[MemberStatus]) -> Option<String> {
-    let (lost, left): (Vec<_>, Vec<_>) = voters(statuses).partition(|status| !status.waits_for.is_empty());
+    // A member that mends its log while it runs has all its data in memory.
+    let mends = |status: &MemberStatus| status.last_log_index > 0 && has_alarm(status, "damaged");
+    let (lost, left): (Vec<_>, Vec<_>) = voters(statuses).partition(|it| !it.waits_for.is_empty() && !mends(it));
     if left.len() > lost.len() || statuses.iter().any(|status| status.leader != 0) {
         return None;
     }

@@ -153,6 +153,8 @@ pub const EXPECTED: &[Expected] = expected! {
     BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"];
     ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"];
     RepairWithoutBarrier, Calm, true, ["scenario"];
+    VoteAwaitsMending, Calm, false, ["progress"];
+    LostLogAcknowledges, Calm, false, ["majorities", "raft"];
     FilesMoveBeforeNote, Calm, true, ["scenario"];
     RepairedFounderFounds, Calm, true, ["scenario"];
     QuarantineRepaired, Calm, true, ["scenario"];

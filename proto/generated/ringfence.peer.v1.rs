@@ -950,6 +950,7 @@ pub enum Motive {
     Preferred = 8,
     NoMajority = 9,
     NoCommits = 10,
+    LogDamaged = 11,
 }
 impl Motive {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -969,6 +970,7 @@ impl Motive {
             Self::Preferred => "MOTIVE_PREFERRED",
             Self::NoMajority => "MOTIVE_NO_MAJORITY",
             Self::NoCommits => "MOTIVE_NO_COMMITS",
+            Self::LogDamaged => "MOTIVE_LOG_DAMAGED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -985,6 +987,7 @@ impl Motive {
             "MOTIVE_PREFERRED" => Some(Self::Preferred),
             "MOTIVE_NO_MAJORITY" => Some(Self::NoMajority),
             "MOTIVE_NO_COMMITS" => Some(Self::NoCommits),
+            "MOTIVE_LOG_DAMAGED" => Some(Self::LogDamaged),
             _ => None,
         }
     }

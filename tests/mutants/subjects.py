@@ -109,19 +109,22 @@ LOG_REPLACEMENT = Subject(
         f"{RAFT}/storage/backends/sync_marker.rs": "(is_foreign_to|write_durably)$",
         f"{RAFT}/storage/evidence.rs": "",
         f"{RAFT}/storage/held.rs": "",
-        f"{RAFT}/storage/log_store/worker.rs": "::(finish|verify|withhold|first_kept|rewrite)$",
+        f"{RAFT}/storage/log_store/loss.rs": "",
+        f"{RAFT}/storage/log_store/worker.rs": "::(finish|verify|first_kept|rewrite)$",
         f"{RAFT}/storage/paths.rs": "(is_of_database|is_half_swapped|::file)$",
     },
     unit_tests={
         "ringfence-raft": [
             "storage::evidence::",
             "storage::held::",
+            "storage::log_store::loss::",
             "storage::log_store::worker::",
             "storage::repair::",
             "storage::backends::disk::tests::replacement::",
             "storage::backends::disk::tests::shrinking_",
             "storage::backends::disk::tests::a_",
             "tests::damage::a_",
+            "tests::mending::",
         ]
     },
     # The simulated disk runs hardly any of this code.

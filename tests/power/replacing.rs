@@ -5,7 +5,7 @@ use std::{collections::HashSet, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use ringfence_raft::engine::{LogEngine as _, Mark, Write, disk::DiskEngine};
+use ringfence_raft::engine::{Kept, LogEngine as _, Mark, Write, disk::DiskEngine};
 
 use crate::{
     former::Contents,
@@ -67,7 +67,7 @@ fn fill(data: &Path) -> Result<Contents> {
 fn recorded_start_and_repair(root: &Path) -> Result<Record> {
     let recording = Recording::begin(root)?;
     let engine = DiskEngine::open(&root.join("data/log"))?;
-    engine.rewrite(0, Some("finding"))??;
+    engine.rewrite(&Kept::from_index(0), Some("finding"))??;
     ensure!(root.join("data/.damaged/finding/log/db").exists(), "the old database isn't kept");
     drop(engine);
     wait_for_close(&root.join("data"))?;

@@ -167,6 +167,10 @@ bank! {
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
     /// A damaged member moves its files aside before a barrier has committed.
     RepairWithoutBarrier = "repair-without-barrier",
+    /// Raft waits for the mending of the log to save a vote, and the mending waits for Raft.
+    VoteAwaitsMending = "vote-awaits-mending",
+    /// A member acknowledges entries and votes that it has written into a deleted log.
+    LostLogAcknowledges = "lost-log-acknowledges",
     /// The damaged files move before the member file records the repair.
     FilesMoveBeforeNote = "files-move-before-note",
     /// A start ignores an interrupted repair, and takes its disk for a new one.

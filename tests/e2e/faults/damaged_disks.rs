@@ -194,6 +194,26 @@ async fn running_members_write_their_damaged_files_anew_and_show_that() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_log_is_deleted_as_the_leader_dies_mends_it_and_elects() {
+    let cluster = filled(Cluster::builder().nodes(3)).await;
+    let leader = cluster.leader().await;
+    let survivors = cluster.others(leader);
+    let damaged = cluster.node(survivors[0]);
+    // The paused member can't mend its log before the election.
+    damaged.pause().await.unwrap();
+    fs::remove_file(damaged.data().join("log/db")).unwrap();
+    cluster.kill([leader]).await;
+    damaged.resume().await.unwrap();
+    until("a write", async || cluster.raw(survivors[1]).put("d", "after").await).await;
+    assert!(damaged.data().join("log/db").exists(), "the member has acknowledged a write into its deleted log");
+    until_alarms(&cluster, survivors[0], &["repaired"]).await;
+    cluster.kill(survivors.clone()).await;
+    cluster.spawn([leader, survivors[0]]);
+    let found = until("the member to serve", async || cluster.raw(survivors[0]).get("d").await).await;
+    assert_eq!(found.as_deref(), Some("after"));
+}
+
 #[tokio::test]
 async fn a_repair_ends_only_when_all_deleted_files_are_back() {
     let cluster = filled(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;

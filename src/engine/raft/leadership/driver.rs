@@ -123,6 +123,9 @@ impl Driver {
             // Only messages that arrive after the stall began name a leader that raft doesn't know.
             self.eligibility.heard.forget();
         }
+        if was.disk.has_lost_log != own.disk.has_lost_log {
+            self.eligibility.announce();
+        }
         if was.disk.is_full && !own.disk.is_full {
             // The full disk may have postponed a snapshot. A stalled raft mustn't hold this task
             // up.

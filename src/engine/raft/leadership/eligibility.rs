@@ -21,7 +21,7 @@ use super::{
 use crate::{
     handle::Raft,
     network::leader_contact::LeaderContact,
-    storage::{free_space::FreeSpace, stall::Stall},
+    storage::{self, free_space::FreeSpace, log_store::loss::Loss, stall::Stall},
 };
 
 /// A member's eligibility to lead.
@@ -31,6 +31,7 @@ pub struct Eligibility {
     pub priority: u32,
     free_space: Arc<FreeSpace>,
     stall: Arc<Stall>,
+    loss: Arc<Loss>,
     pub heard: LeaderContact,
     pub table: Arc<Mutex<Table>>,
     /// The policy's decision that time doesn't count against leases now.
@@ -45,14 +46,15 @@ pub struct Eligibility {
 }
 
 impl Eligibility {
-    pub fn new(raft: Raft, priority: u32, free_space: Arc<FreeSpace>, stall: Arc<Stall>) -> Self {
+    pub fn new(raft: Raft, priority: u32, disk: &storage::disk::Disk) -> Self {
         let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
         let (heard, stops_clock, contact, contact_changed, outage_began) = Default::default();
         Self {
             raft,
             priority,
-            free_space,
-            stall,
+            free_space: disk.free_space.clone(),
+            stall: disk.stall.clone(),
+            loss: disk.log.loss().clone(),
             heard,
             table,
             stops_clock,
@@ -64,8 +66,13 @@ impl Eligibility {
     }
 
     pub fn disk(&self) -> Disk {
-        let Self { free_space, stall, .. } = self;
-        Disk { is_full: free_space.is_full(), is_left_behind: stall.is_aside(), is_unsteady: stall.is_unsteady() }
+        let Self { free_space, stall, loss, .. } = self;
+        Disk {
+            is_full: free_space.is_full(),
+            has_lost_log: loss.is_lasting(),
+            is_left_behind: stall.is_aside(),
+            is_unsteady: stall.is_unsteady(),
+        }
     }
 
     /// Whether this member may act as leader if raft elects it.
@@ -133,12 +140,12 @@ impl Eligibility {
         self.review();
     }
 
-    /// Waits until a full or stalled disk keeps this member from applying entries. Cancel safe.
+    /// Waits until its disk keeps this member from applying entries. Cancel safe.
     pub async fn held_up(&self) {
         tokio::select! {
             biased;
             () = self.stall.holds_raft_up() => {}
-            () = self.until(|| self.free_space.is_full().then_some(())) => {}
+            () = self.until(|| self.disk().refuses_entries().then_some(())) => {}
         }
     }
 

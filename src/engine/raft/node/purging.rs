@@ -9,7 +9,7 @@ use openraft_rt::WatchReceiver;
 use crate::{handle::matched, membership::parts::Parts, storage::disk::Disk};
 
 /// The log's file grows by about this many bytes for each byte of entries.
-const FILE_BYTES_PER_BYTE: u64 = 4;
+pub(super) const FILE_BYTES_PER_BYTE: u64 = 4;
 
 /// Requests snapshots and purges the log until the node stops.
 pub async fn run(parts: Arc<Parts>) {

@@ -108,7 +108,7 @@ impl Reclaimer {
         }
     }
 
-    fn state_bytes(&self) -> u64 {
+    pub(super) fn state_bytes(&self) -> u64 {
         self.replica.read(&Stats).map_or(0, |stats| stats.bytes)
     }
 
@@ -148,6 +148,8 @@ impl Reclaimer {
         self.snapshot().await;
         self.disk.free_space.lend_reserve(false);
         if let Some(covered) = self.keep_one_snapshot().await? {
+            // Raft purges only what its own newest snapshot covers, and may not know this file yet.
+            wait_for(|| self.raft.data_metrics().borrow_watched().snapshot.is_some_and(|it| it.index >= covered)).await;
             self.disk.log.keep_above(covered);
             if !self.purge(covered).await? {
                 // A member that falls ever further behind would delay the purge for ever.

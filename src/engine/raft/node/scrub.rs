@@ -1,7 +1,8 @@
 //! Checks a running member's files, and writes damaged ones anew.
 //!
 //! The member has its whole state in memory, so it needs no other member for that. It never exits
-//! for damage, because the exits of two members could discard the last good copies.
+//! for damage, because the exits of two members could discard the last good copies. The mending
+//! needs this member's Raft, so Raft [never waits](crate::storage::log_store::loss) for it.
 
 use std::{
     io,
@@ -13,13 +14,18 @@ use std::{
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use ringfence_consensus::AlarmKind;
+use ringfence_core::Entry;
 use ringfence_replica::{Replica, blocking, wall_ms};
 use tokio::time::Instant;
 
-use super::reclaim::{Reclaimer, wait_for};
+use super::{
+    purging::FILE_BYTES_PER_BYTE,
+    reclaim::{Reclaimer, wait_for},
+};
 use crate::{
     DataPlace,
     alarms::alarm,
+    handle::leading_term,
     membership::{participation::Stage, parts::Parts},
     runtime::Runtime,
     storage::{
@@ -33,6 +39,7 @@ use crate::{
             rules,
         },
     },
+    types::Proposal,
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -42,6 +49,8 @@ const EVIDENCE_EVERY: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A dying disk gives ever more findings, so only this many a day get a folder in `.damaged`.
 const FOLDERS_A_DAY_MAX: usize = 3;
+/// Copying a log of this size is quicker than even the smallest snapshot with its purge.
+const QUICK_COPY_BYTES: u64 = 256 << 10;
 
 /// Starts the tasks, which run until the node stops.
 pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
@@ -113,9 +122,19 @@ impl Scrubber {
     /// Only this task reports findings, so that no repair ends the alarm of another.
     async fn keep_mending(&self) {
         let disk = &self.parts.disk;
+        let mut had_damaged_log = false;
         loop {
-            Runtime::sleep(POLL_EVERY).await;
+            // An election may wait for a lost log.
+            let changed = disk.log.loss().changed();
+            if !disk.log.loss().is_present() || disk.log.damage().is_none() {
+                let _ = Runtime::timeout(POLL_EVERY, changed).await;
+            }
+            // The deletion that took the log may have gone on after a quick mending.
+            if had_damaged_log || disk.log.damage().is_some() {
+                self.look_beside_log().await;
+            }
             let (log, paths) = (disk.log.damage(), disk.home.paths());
+            had_damaged_log = log.is_some();
             // Files that the storage knows only by name are in the data directory, or in
             // `snapshots`.
             let within = |folder: PathBuf| move |flaw: Flaw| Flaw { file: folder.join(flaw.file), ..flaw };
@@ -134,20 +153,20 @@ impl Scrubber {
                 return self.parts.failure.set(displaced.to_string());
             }
             // A restart would refuse the log. A quarantined member acknowledges nothing anyway.
-            let withhold = || {
+            let note_loss = || {
                 if log.is_some() && self.parts.participation.shares_state() {
-                    disk.log.withhold();
+                    disk.log.note_loss();
                 }
             };
             // The first attempt may wait for room, and writes mustn't get that room first.
             if disk.free_space.is_full() {
-                withhold();
+                note_loss();
             }
             let evidence = self.report(&flaws).await;
             // The first attempt may fail because it meets further damage.
             let mut pause = POLL_EVERY / 5;
             while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
-                withhold();
+                note_loss();
                 tracing::warn!(%error, next_try_in = ?pause, "the damaged files can't be written anew yet");
                 self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
                 Runtime::sleep(pause).await;
@@ -155,6 +174,19 @@ impl Scrubber {
             }
             tracing::info!("this member has written its damaged files anew, and nothing is lost");
             self.repaired().await;
+        }
+    }
+
+    /// Looks for the files without which a new log would be of no use. Reads no large file.
+    async fn look_beside_log(&self) {
+        let disk = self.parts.disk.clone();
+        let look = move || {
+            disk.snapshots.look_for_newest();
+            disk.identity.member_file.mend()
+        };
+        // The mending reports an error of the member file.
+        if let Ok(Ok(Some(flaw))) = blocking(look).await {
+            *self.mended.lock() = Some(flaw);
         }
     }
 
@@ -196,12 +228,34 @@ impl Scrubber {
         }
         self.clear_damaged_snapshots(evidence.clone()).await?;
         if has_damaged_log {
-            // The damaged entries can't be copied, so a snapshot must take their place.
-            self.reclaimer.trim().await?;
-            disk.log.rewrite(evidence.filter(|_| has_room_for(disk, disk.log.disk_bytes()))).await?;
+            self.mend_log(evidence).await?;
         }
         let member_file = disk.identity.member_file.clone();
         blocking(move || member_file.mend()).await?.map(drop)
+    }
+
+    async fn mend_log(&self, evidence: Option<String>) -> io::Result<()> {
+        let Parts { raft, disk, .. } = &*self.parts;
+        let rewrite = || disk.log.rewrite(evidence.clone().filter(|_| has_room_for(disk, disk.log.disk_bytes())));
+        if !(self.is_copied_quickly() && rewrite().await.is_ok()) {
+            // Damaged entries can't be copied, so a snapshot must take their place.
+            self.reclaimer.trim().await?;
+            rewrite().await?;
+        }
+        // A leader's copies in the lost log didn't count. Raft counts them with the next entry.
+        if leading_term(raft).is_some() && self.parts.local_committed() < disk.log.end() {
+            let empty = Proposal::new(&Entry::default()).map_err(io::Error::other)?;
+            raft.client_write_ff(empty, None).await.map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the log's file has merely lost its name, and a copy costs less than a snapshot.
+    fn is_copied_quickly(&self) -> bool {
+        let Disk { log, free_space, .. } = &self.parts.disk;
+        let file_bytes = log.nameless_bytes().map(|bytes| bytes.saturating_mul(FILE_BYTES_PER_BYTE));
+        let most = self.reclaimer.state_bytes().max(QUICK_COPY_BYTES);
+        file_bytes.is_some_and(|bytes| bytes <= most && free_space.holds(bytes))
     }
 
     async fn clear_damaged_snapshots(&self, evidence: Option<String>) -> io::Result<()> {

@@ -9,3 +9,4 @@ pub mod service;
 mod snapshots;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;
+mod storable;

@@ -42,6 +42,7 @@ use crate::{
     runtime::Runtime,
     storage::{
         disk_records::DiskRecords,
+        log_store::loss::Loss,
         snapshots::{Snapshot, SnapshotFile, Snapshots},
     },
     types::{Addresses, LogId, TypeConfig, Vote},
@@ -71,6 +72,7 @@ pub struct Network {
     /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
     pub participation: Arc<Participation>,
     pub disks: Arc<DiskRecords>,
+    pub loss: Arc<Loss>,
     /// The timeout for the answer to a small request.
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
@@ -221,10 +223,13 @@ impl Link {
         if stage_of(answer.stage) == Stage::Blank {
             return Err(Status::failed_precondition("the member has an empty disk, and awaits its readmission"));
         }
-        if answer.status.is_some_and(|status| status.disk_full) {
-            return Err(convert::disk_full());
+        match answer.status {
+            Some(status) if status.disk_full => Err(convert::disk_full()),
+            Some(status) if stage_of(answer.stage) == Stage::TakesPart && !status.waits_for.is_empty() => {
+                Err(Status::failed_precondition(status.waits_for))
+            }
+            _ => Ok(true),
         }
-        Ok(true)
     }
 
     async fn probe(&mut self, probe: &AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
@@ -280,6 +285,10 @@ impl Link {
         let takes_part = takes_part || ringfence_probes::plant!(FounderAsksForVotes);
         if !takes_part {
             return Err(rpc_error(Status::unavailable("this member asks for no votes until it takes part")));
+        }
+        // Raft has counted this candidate's own vote already.
+        if !pre && !self.network.loss.is_mended_in_time().await {
+            return Err(rpc_error(Status::unavailable("this member asks for no votes until its log is mended")));
         }
         let request = pb::VoteRequest {
             sender: self.sender(),

@@ -341,6 +341,7 @@ pub async fn network() -> Network {
         alarms: crate::alarms::Alarms::default(),
         pool: Pool::new(CLUSTER, 1, Default::default()).with_ids(Default::default(), disks.clone()),
         disks,
+        loss: disk.log.loss().clone(),
         snapshots: disk.snapshots,
         transfers: crate::network::transfers::Transfers::default(),
         notices: Default::default(),

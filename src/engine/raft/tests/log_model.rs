@@ -88,7 +88,8 @@ impl Store {
         let engine = Gated { engine: Box::new(disk.open()), arrived: arrive, may_pass: Mutex::new(passes) };
         let scan = Scan::of(&engine).unwrap();
         let other = open_disk(1, DataPlace::Memory(MemoryDisk::new())).unwrap();
-        let log = LogStore::open(Arc::new(engine), scan, Arc::default(), other.growth, other.free_space, other.stall);
+        let log =
+            LogStore::open(1, Arc::new(engine), scan, Arc::default(), other.growth, other.free_space, other.stall);
         Self { log: log.unwrap(), arrived, may_pass, unwritten: 0, held: 0 }
     }
 

@@ -21,6 +21,7 @@ mod level_4_samples;
 mod log_model;
 mod log_retention;
 mod member_removal;
+mod mending;
 mod old_voter;
 mod purge_races;
 mod stall;

@@ -1,8 +1,9 @@
 //! Decides whether the leader hands over to another voter.
 //!
-//! A leader whose disk is full, or stalls alone, hands over to any voter that is fit. Otherwise the
-//! best leader is the voter that can serve the most members, and among those the one with the
-//! highest `leader_priority`. One order covers both wishes, so they can't undo each other.
+//! A leader hands over to any voter that is fit if its disk is full or stalls alone, or if it can't
+//! mend its log. Otherwise the best leader is the voter that can serve the most members, and among
+//! those the one with the highest `leader_priority`. One order covers both wishes, so they can't
+//! undo each other.
 //!
 //! A member can be served if it and the leader can call each other, with large messages too. Raft
 //! needs only the leader's calls, but followers forward writes and reads over connections of their

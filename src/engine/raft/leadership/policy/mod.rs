@@ -76,8 +76,8 @@ impl Policy {
         let leaders_last = self.following.step(&step, &mut decisions);
         let last =
             if step.leads() { Some(own.last).filter(|_| decisions.contact != Contact::Lost) } else { leaders_last };
-        // A full disk has its own report.
-        decisions.standstill = self.standstill(&step, last.filter(|_| !own.disk.is_full));
+        // A full disk and a lost log have their own reports.
+        decisions.standstill = self.standstill(&step, last.filter(|_| !own.disk.refuses_entries()));
         decisions
     }
 

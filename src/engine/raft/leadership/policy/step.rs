@@ -49,6 +49,8 @@ pub struct Own {
 #[derive(Clone, Copy, Default)]
 pub struct Disk {
     pub is_full: bool,
+    /// A restart wouldn't find the log, and the mending takes long.
+    pub has_lost_log: bool,
     /// The disk has stalled for too long, and the other members commit without it.
     pub is_left_behind: bool,
     /// The disk stalls, or did a moment ago.
@@ -56,14 +58,23 @@ pub struct Disk {
 }
 
 impl Disk {
+    pub fn refuses_entries(self) -> bool {
+        self.is_full || self.has_lost_log
+    }
+
     /// Whether a member with this disk may stand for election.
     pub fn may_stand(self) -> bool {
-        !self.is_full && !self.is_unsteady
+        !self.refuses_entries() && !self.is_unsteady
     }
 
     /// Returns why a leader with this disk must not act as leader.
     pub fn forbids_leading(self) -> Option<Motive> {
-        self.is_full.then_some(Motive::DiskFull).or(self.is_left_behind.then_some(Motive::DiskStalls))
+        match self {
+            Self { is_full: true, .. } => Some(Motive::DiskFull),
+            Self { has_lost_log: true, .. } => Some(Motive::LogDamaged),
+            Self { is_left_behind: true, .. } => Some(Motive::DiskStalls),
+            _ => None,
+        }
     }
 }
 

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use ringfence_machine::{file_id::look_up, folder::Folder};
 
 use super::{
-    Flaw, LogEngine, Mark, ReadLog, Write,
+    Flaw, Kept, LogEngine, Mark, ReadLog, Write,
     checking::{Durable, Opened},
     layout::OpenFiles,
     reader::salvage::Salvaged,
@@ -153,19 +153,18 @@ impl DiskEngine {
         self.held.root.sync()
     }
 
-    /// Replaces the database with a copy of its records from index `first` on. Its other arguments
-    /// and its errors are those of [`LogEngine::rewrite`].
+    /// Replaces the database with a copy. See [`LogEngine::rewrite`] for the arguments and errors.
     fn replace(
         &self,
         log: &mut Log,
-        first: u64,
+        kept: &Kept,
         segment_bytes: usize,
         finding: Option<&str>,
     ) -> io::Result<io::Result<()>> {
         self.expect_own(log, true)?;
         let marker = fs::read(self.paths.marker()).ok();
         log.sync()?;
-        let (folder, copy) = match self.copy(log, first, segment_bytes) {
+        let (folder, copy) = match self.copy(log, kept, segment_bytes) {
             Ok(copied) => copied,
             Err(error) => return self.held.log().map_or(Ok(()), |log| replacement::discard(&log)).map(|()| Err(error)),
         };
@@ -199,12 +198,12 @@ impl DiskEngine {
     }
 
     /// Returns the folder `log`, and the copy that awaits its commit there.
-    fn copy(&self, log: &Log, first: u64, segment_bytes: usize) -> io::Result<(Arc<Folder>, Database)> {
+    fn copy(&self, log: &Log, kept: &Kept, segment_bytes: usize) -> io::Result<(Arc<Folder>, Database)> {
         let folder = self.held.make_log()?;
         if !replacement::is_possible(&folder)? {
             return Err(io::Error::other("log/db or log/conf is a link or a mount point; mount or link all of log"));
         }
-        let copy = log.database.copy_to(replacement::begin(&folder)?.path(), first, segment_bytes)?;
+        let copy = log.database.copy_to(replacement::begin(&folder)?.path(), kept, segment_bytes)?;
         Ok((folder, copy))
     }
 
@@ -272,7 +271,7 @@ impl LogEngine for DiskEngine {
         if !fits || log.open_files.verify().is_err() {
             return Ok(());
         }
-        if let Err(error) = self.replace(&mut log, first, COPY_SEGMENT_BYTES, None)? {
+        if let Err(error) = self.replace(&mut log, &Kept::from_index(first), COPY_SEGMENT_BYTES, None)? {
             tracing::warn!(%error, "the log's file keeps its size, because it can't be replaced with a smaller copy");
         }
         Ok(())
@@ -280,7 +279,10 @@ impl LogEngine for DiskEngine {
 
     fn verify(&self) -> Result<(), Flaw> {
         let mut log = self.log.lock();
-        log.open_files.verify()?;
+        if let Err(flaw) = log.open_files.verify() {
+            self.measure(&log);
+            return Err(flaw);
+        }
         if log.database.has_met_damage {
             return Err(Flaw::new(&self.paths.log().db(), "it is damaged: the database can't read a page"));
         }
@@ -315,10 +317,10 @@ impl LogEngine for DiskEngine {
         durable().and(checked)
     }
 
-    fn rewrite(&self, first: u64, finding: Option<&str>) -> io::Result<io::Result<()>> {
+    fn rewrite(&self, kept: &Kept, finding: Option<&str>) -> io::Result<io::Result<()>> {
         let mut log = self.log.lock();
         let segment_bytes = log.database.segment_bytes();
-        self.replace(&mut log, first, segment_bytes, finding)
+        self.replace(&mut log, kept, segment_bytes, finding)
     }
 
     fn close(&self) {

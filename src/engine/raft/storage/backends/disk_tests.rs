@@ -12,7 +12,9 @@ use tempfile::TempDir;
 
 use super::{DiskEngine, create};
 use crate::storage::{
-    backends::{Flaw, LogEngine, Mark, ReadLog, Write, candidate::Candidate, reader::salvage::Salvaged, recovery},
+    backends::{
+        Flaw, Kept, LogEngine, Mark, ReadLog, Write, candidate::Candidate, reader::salvage::Salvaged, recovery,
+    },
     held::Held,
     pace::Pace,
     paths::Paths,
@@ -410,7 +412,7 @@ fn a_check_finds_each_harm_and_a_rewrite_mends_it() {
         let damaged = fs::read(&file).ok();
         assert_eq!(Flaw::of(&engine.check(&Pace::full()).unwrap_err(), Path::new("")).unwrap().file, file);
 
-        engine.rewrite(199, Some("finding")).unwrap().unwrap();
+        engine.rewrite(&Kept::from_index(199), Some("finding")).unwrap().unwrap();
         assert!(fs::read(evidence.join(name)).ok() == damaged, "{name} is kept");
         sync(&engine, &[append(200, 10)]);
         engine.check(&Pace::full()).unwrap();
@@ -460,7 +462,7 @@ fn writes_and_purges_go_on_beside_pages_that_sled_cant_read() {
     }
     (3000..3100).for_each(|index| sync(&engine, &[append(index, 3000)]));
     assert!(engine.verify().unwrap_err().what.contains("can't read a page"));
-    engine.rewrite(2990, None).unwrap().unwrap();
+    engine.rewrite(&Kept::from_index(2990), None).unwrap().unwrap();
     assert_eq!(open(crashed(directory.path()).path()).unwrap().bounds().unwrap(), Some((2990, 3099)));
 }
 

@@ -128,6 +128,30 @@ pub enum Write {
     },
 }
 
+/// The records that a copy of the log keeps.
+#[derive(Debug, Default)]
+pub struct Kept {
+    pub first: u64,
+    /// The log's last records, from memory. The copy doesn't read them from the old files.
+    pub newest: Vec<(u64, Bytes)>,
+}
+
+impl Kept {
+    /// All records from index `first` on, as the old files have them.
+    pub fn from_index(first: u64) -> Self {
+        Self { first, newest: Vec::new() }
+    }
+
+    /// The indexes to read from the old files.
+    fn copied(&self) -> Range<u64> {
+        self.first..self.newest.first().map_or(u64::MAX, |(index, _)| *index)
+    }
+
+    fn appends(&self) -> Vec<Write> {
+        self.newest.iter().cloned().map(|(index, record)| Write::Append { index, record }).collect()
+    }
+}
+
 /// Reads a log. The methods block.
 pub trait ReadLog {
     /// Reads the records at these indexes in order, until their total size reaches `bytes_max`.
@@ -170,8 +194,8 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether the last sync found the database's file under its name. If not, a restart wouldn't
-    /// find the writes that the sync made durable.
+    /// Whether the last sync, or a later verification, found the database's file under its name.
+    /// If not, a restart wouldn't find the writes that the sync made durable.
     fn is_in_place(&self) -> bool {
         true
     }
@@ -191,13 +215,13 @@ pub trait LogEngine: ReadLog + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Writes the marks and the records from index `first` on into new files. The old ones move
-    /// into the [evidence](super::evidence) of `finding`, if that is set. Only the writing thread
-    /// may call this method.
+    /// Writes the marks and the kept records into new files. The old ones move into the
+    /// [evidence](super::evidence) of `finding`, if that is set. Only the writing thread may call
+    /// this method.
     ///
     /// # Errors
     /// The outer error leaves the engine unusable. After the inner one, it keeps its old files.
-    fn rewrite(&self, _first: u64, _finding: Option<&str>) -> io::Result<io::Result<()>> {
+    fn rewrite(&self, _kept: &Kept, _finding: Option<&str>) -> io::Result<io::Result<()>> {
         Ok(Ok(()))
     }
 

@@ -27,7 +27,7 @@ fn another_logs_file_is_no_damage_and_no_rewrite_touches_it() {
         assert_eq!(engine.expect_own_files(), Ok(()), "a copy of its own file can be mended");
         put_in_place(other.path());
         assert_eq!(engine.expect_own_files().unwrap_err().path, file);
-        engine.rewrite(0, None).unwrap_err();
+        engine.rewrite(&Kept::from_index(0), None).unwrap_err();
         assert!(fs::read(file).unwrap() == fs::read(other.path().join(name)).unwrap());
     }
 }
@@ -41,7 +41,7 @@ fn a_log_behind_a_link_is_rewritten_there_and_its_evidence_changes_the_volume() 
     sync(&engine, &[append(1, 100), append(2, 100)]);
     flip(&volume.path().join("db"), position(&volume.path().join("db"), &record(1, 100)));
     let damaged = fs::read(volume.path().join("db")).unwrap();
-    engine.rewrite(2, Some("finding")).unwrap().unwrap();
+    engine.rewrite(&Kept::from_index(2), Some("finding")).unwrap().unwrap();
     assert!(fs::read(directory.path().join(".damaged/finding/log/db")).unwrap() == damaged);
     assert!(directory.path().join("log").is_symlink() && volume.path().join("notes").exists());
     close(directory.path(), engine);
@@ -162,7 +162,7 @@ fn a_rewrite_keeps_the_segment_size_and_cuts_an_overlong_marker() {
     let marker = directory.path().join("log.synced");
     let bytes = fs::metadata(&marker).unwrap().len();
     fs::write(&marker, [1; 100]).unwrap();
-    engine.rewrite(0, None).unwrap().unwrap();
+    engine.rewrite(&Kept::from_index(0), None).unwrap().unwrap();
     assert_eq!(fs::metadata(&marker).unwrap().len(), bytes);
     assert_eq!(engine.log.lock().database.segment_bytes(), SEGMENT_BYTES);
 }
@@ -185,4 +185,15 @@ fn an_emptied_file_is_a_flaw_but_one_that_cant_be_examined_is_not() {
     fs::remove_file(&conf).unwrap();
     std::os::unix::fs::symlink(&conf, &conf).unwrap();
     assert!(engine.verify().is_ok() && engine.is_in_place());
+}
+
+#[test]
+fn a_rewrite_takes_the_newest_records_from_memory() {
+    let directory = scratch();
+    let engine = open(directory.path()).unwrap();
+    sync(&engine, &[1, 2, 3].map(|index| append(index, 10)));
+    let newest = (3, record(3, 100_000));
+    engine.rewrite(&Kept { first: 2, newest: vec![newest.clone()] }, None).unwrap().unwrap();
+    close(directory.path(), engine);
+    assert_eq!(open(directory.path()).unwrap().read(0..9, usize::MAX).unwrap(), [(2, record(2, 10)), newest]);
 }

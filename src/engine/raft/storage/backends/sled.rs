@@ -41,7 +41,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Flaw, Mark, ReadLog, Write,
+    Flaw, Kept, Mark, ReadLog, Write,
     budget::Budget,
     chunks::{self, ID, Joined, LENGTH_BYTES, NUMBER, key, parse_key},
     layout::exists,
@@ -216,9 +216,9 @@ impl Database {
         Ok(bytes <= bytes_max)
     }
 
-    /// Creates a durable database in an empty folder, with the marks and the records from index
-    /// `first` on. The copy counts as this log's next batch, so the present sync marker fits both.
-    pub fn copy_to(&self, path: &Path, first: u64, segment_bytes: usize) -> io::Result<Self> {
+    /// Creates a durable database in an empty folder, with the marks and the kept records. The
+    /// copy counts as this log's next batch, so the present sync marker fits both.
+    pub fn copy_to(&self, path: &Path, records: &Kept, segment_bytes: usize) -> io::Result<Self> {
         assert!(self.is_durable(), "the log is copied in the middle of a batch");
         config(path, segment_bytes).open()?.flush()?;
         let mut copy = Self::open(path)?;
@@ -230,11 +230,13 @@ impl Database {
                 copy.change(Tree::Marks, &key, Some(&value))?;
             }
         }
-        for chunk in self.chunks(first..u64::MAX) {
+        // sled would read a page even for an empty range, and that page may be damaged.
+        for chunk in Some(records.copied()).filter(|it| !it.is_empty()).into_iter().flat_map(|it| self.chunks(it)) {
             let (key, value) = chunk?;
             copy.budget.stored(parse_key(&key)?.0, value.len());
             copy.change(Tree::Log, &key, Some(&value))?;
         }
+        copy.write(&records.appends())?;
         copy.end_batch().map(|()| copy)
     }
 

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use super::{
     CHUNK_BYTES_MAX, COPY_SEGMENT_BYTES, Database, SEGMENT_BYTES, SLICE_CHUNKS_MIN, create, open_with_retries,
 };
-use crate::storage::backends::{Mark, ReadLog, Write};
+use crate::storage::backends::{Kept, Mark, ReadLog, Write};
 
 fn record(index: u64, bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at as u64 * 31 + index) as u8).collect::<Vec<u8>>().into()
@@ -139,7 +139,7 @@ fn large_records_leave_no_blob_with_any_segment_size_nor_in_a_copy() {
         let directory = tempfile::tempdir().unwrap();
         let (log, copy) = (directory.path().join("log"), directory.path().join("copy"));
         create(&log, segment_bytes).unwrap();
-        churn(&log, 0..16).copy_to(&copy, 8, COPY_SEGMENT_BYTES).unwrap();
+        churn(&log, 0..16).copy_to(&copy, &Kept::from_index(8), COPY_SEGMENT_BYTES).unwrap();
         let expected: Vec<_> = (12..20).map(|index| (index, record(index, BYTES))).collect();
         assert!(churn(&copy, 16..20).read(12..20, usize::MAX).unwrap() == expected, "{segment_bytes}");
     }

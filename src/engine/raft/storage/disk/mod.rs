@@ -110,7 +110,8 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress)
     growth.scale(snapshots.plain_bytes(), free_space.spare_bytes());
     growth.start(settings.id, scan.after(covered));
     snapshots.replace_through(growth.clone());
-    let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
+    let log = LogStore::open(settings.id, engine, scan, failure, growth.clone(), free_space.clone(), stall.clone())
+        .map_err(at)?;
     let identity = StoredIdentity::new(identity, log.clone(), member_file);
     Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock, home, held: place.held().cloned(), repair })
 }

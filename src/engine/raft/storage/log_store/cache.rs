@@ -85,6 +85,11 @@ impl Cache {
         }
     }
 
+    /// Returns those of the entries in `indexes` that are cached.
+    pub fn all_within(&self, indexes: Range<u64>) -> Vec<LogEntry> {
+        self.entries.iter().filter(|entry| indexes.contains(&entry.log_id.index)).cloned().collect()
+    }
+
     /// Returns the cached entries in `indexes`, and stops once their size reaches `bytes_max`.
     pub fn read(&self, indexes: Range<u64>, bytes_max: usize) -> Vec<LogEntry> {
         let Some(first) = self.first() else { return Vec::new() };

@@ -32,6 +32,14 @@ impl Index {
         self.last.or(self.purged)
     }
 
+    /// Lets entries up to `last` leave the cache. Uncommitted ones stay: no snapshot can take their
+    /// place in a damaged log, and their commit may need this member.
+    pub fn note_durable(&mut self, last: u64) {
+        if let Some(committed) = self.committed {
+            self.cache.durable(last.min(committed.index));
+        }
+    }
+
     pub fn note_damage(&mut self, flaw: Flaw) {
         self.damage.get_or_insert(flaw);
     }

@@ -23,6 +23,7 @@ use ringfence_proto::storage as pb;
 
 mod cache;
 mod index;
+pub mod loss;
 mod placements;
 #[cfg_attr(madsim, path = "simulated.rs")]
 mod queue;
@@ -32,6 +33,7 @@ mod sizes;
 mod worker;
 
 use index::Index;
+use loss::Loss;
 use queue::Queue;
 use record::missing;
 use ringfence_replica::{blocking, tunable};
@@ -72,9 +74,12 @@ pub struct LogStore {
 }
 
 struct Shared {
+    /// This member's id.
+    member: u64,
     engine: Arc<dyn LogEngine>,
     queue: Queue,
     index: Arc<Mutex<Index>>,
+    loss: Arc<Loss>,
     /// Entries above this index are never purged. This is the last index of the second-newest
     /// snapshot. If the newest snapshot is damaged, the state is rebuilt from the second-newest
     /// snapshot and those entries.
@@ -89,6 +94,7 @@ struct Shared {
 impl LogStore {
     /// Opens the log that `scan` describes.
     pub(crate) fn open(
+        member: u64,
         engine: Arc<dyn LogEngine>,
         scan: Scan,
         failure: Arc<Failure>,
@@ -99,11 +105,15 @@ impl LogStore {
         let first = scan.first();
         finish_purge(&*engine, first)?;
         let Scan { purged, committed, vote, last, sizes } = scan;
-        let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
+        let mut index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
+        cache_uncommitted(&*engine, &mut index)?;
         let index = Arc::new(Mutex::new(index));
-        let queue = Queue::start(Worker::new(engine.clone(), failure, stall.clone(), index.clone()))?;
+        let worker = Worker::new(engine.clone(), failure, stall.clone(), index.clone());
+        let loss = worker.loss.clone();
+        let queue = Queue::start(worker)?;
         let (floor, sendable) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
-        Ok(Self { shared: Arc::new(Shared { engine, queue, index, floor, sendable, growth, free_space, stall }) })
+        let shared = Shared { member, engine, queue, index, loss, floor, sendable, growth, free_space, stall };
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     pub fn purged(&self) -> Option<u64> {
@@ -196,10 +206,24 @@ impl LogStore {
         self.submit(|done| Job::Rewrite { evidence, done }).await
     }
 
-    /// Stops acknowledging entries and votes until [`Self::rewrite`] succeeds. Does nothing unless
-    /// the log has [damage](Self::damage).
-    pub fn withhold(&self) {
-        self.shared.queue.submit(Job::Withhold);
+    /// Says whether a restart would find the log.
+    pub fn loss(&self) -> &Arc<Loss> {
+        &self.shared.loss
+    }
+
+    /// Counts the log as lost until [`Self::rewrite`] succeeds. Does nothing unless the log has
+    /// [damage](Self::damage).
+    pub fn note_loss(&self) {
+        if self.shared.index.lock().damage.is_some() {
+            self.shared.loss.begin();
+        }
+    }
+
+    /// About the bytes of the unpurged entries, if the database's file has lost its name.
+    pub fn nameless_bytes(&self) -> Option<u64> {
+        let has_name = self.shared.engine.is_in_place();
+        let index = self.shared.index.lock();
+        (!has_name).then(|| index.sizes.after(index.first))
     }
 
     /// Notes the commit that has come with a leader's entries, before they are appended. No caller
@@ -297,6 +321,17 @@ fn read_entries(engine: &dyn LogEngine, indexes: Range<u64>, bytes_max: usize) -
         entries.push(record::open_entry(*index, record)?);
     }
     Ok((entries, bytes))
+}
+
+/// Puts the uncommitted entries into the empty cache; see [`Index::note_durable`].
+fn cache_uncommitted(engine: &dyn LogEngine, index: &mut Index) -> io::Result<()> {
+    // A log without a commit index may be of any size.
+    let Some((committed, last)) = index.committed.zip(index.last) else { return Ok(()) };
+    let uncommitted = index.first.max(committed.index + 1)..last.index + 1;
+    if !uncommitted.is_empty() {
+        read_entries(engine, uncommitted, usize::MAX)?.0.into_iter().for_each(|entry| index.cache.push(entry));
+    }
+    Ok(())
 }
 
 fn begins_at(entries: &[LogEntry], index: u64) -> bool {
@@ -422,6 +457,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.write(record::mark(Mark::Vote, &codec::vote_to(vote))).await?;
+        #[cfg(madsim)]
+        ringfence_probes::plant!(VoteAwaitsMending if self.loss().is_present() => self.loss().changed().await);
         self.shared.index.lock().vote = Some(*vote);
         Ok(())
     }
@@ -471,13 +508,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         let committed = index.take_committed();
         let is_committed = index.last <= index.leader_commit;
+        // Raft saves a leader's vote before it takes that leader's entries.
+        let leads = index.vote.is_some_and(|vote| vote.leader_id.node_id == self.shared.member);
         drop(index);
         let bytes = records.iter().map(|(_, record)| record.len() as u64).sum();
         self.shared.growth.appended(records.len() as u64, bytes);
         self.shared.free_space.appended(bytes);
         // A member that catches up gets many entries at once, and mustn't be slowed.
         let may_wait = is_committed && records.len() <= WAITING_ENTRIES_MAX && bytes <= WAITING_BYTES_MAX;
-        self.shared.queue.submit(Job::Append { committed, records, flushed, may_wait });
+        self.shared.queue.submit(Job::Append { committed, records, flushed, may_wait, leads });
         Ok(())
     }
 

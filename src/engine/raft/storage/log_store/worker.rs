@@ -4,9 +4,8 @@
 //! and then notifies all waiters. During the sync, new jobs queue up for the next batch. The
 //! thread itself is in [`super::queue`].
 //!
-//! A member acknowledges only what a restart would find. So the worker withholds its answers to
-//! appends and votes while the database's file has lost its name, or can't be mended. It still
-//! does all other jobs, because a repair needs them.
+//! The worker never makes Raft wait for a mending, because the mending needs Raft. It only notes
+//! the [loss](super::loss) of the log's file.
 
 use std::{
     io,
@@ -20,12 +19,12 @@ use parking_lot::Mutex;
 #[cfg(madsim)]
 use ringfence_probes::plant;
 
-use super::index::Index;
+use super::{index::Index, loss::Loss, record};
 use crate::{
     assertions::assert_in_tests,
     failure::Failure,
     storage::{
-        backends::{LogEngine, Mark, Write},
+        backends::{Kept, LogEngine, Write},
         stall::Stall,
     },
     types::Flushed,
@@ -48,8 +47,9 @@ pub const WAITING_BYTES_MAX: u64 = 64 << 10;
 
 pub enum Job {
     /// Appends records with consecutive indexes. `committed` is a new commit index for the same
-    /// batch, and refers only to entries from earlier jobs.
-    Append { committed: Option<Write>, records: Vec<(u64, Bytes)>, flushed: Flushed, may_wait: bool },
+    /// batch, and refers only to entries from earlier jobs. `leads` says that the entries are this
+    /// leader's own.
+    Append { committed: Option<Write>, records: Vec<(u64, Bytes)>, flushed: Flushed, may_wait: bool, leads: bool },
     /// Sets a mark or truncates the log. Without a write, only waits for all earlier jobs.
     Write { write: Option<Write>, done: Done },
     /// Writes the purged mark. The entries up to `upto` are removed once that mark is durable.
@@ -60,8 +60,6 @@ pub enum Job {
     /// Writes the log's files anew after this batch, and moves the old ones into the folder
     /// `evidence` in `.damaged`.
     Rewrite { evidence: Option<String>, done: Done },
-    /// Withholds the answers to appends and votes until the damaged log is written anew.
-    Withhold,
 }
 
 impl Job {
@@ -74,7 +72,8 @@ impl Job {
 /// A caller that waits for a batch to become durable.
 enum Waiter {
     Append(Flushed),
-    Vote(Done),
+    /// Raft counts this answer towards a majority, and doesn't wait for it.
+    LeadersAppend(Flushed),
     Other(Done),
 }
 
@@ -82,9 +81,9 @@ impl Waiter {
     fn answer(self, result: &io::Result<()>) {
         let result = result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
         match self {
-            Self::Append(flushed) => flushed.io_completed(result),
+            Self::Append(flushed) | Self::LeadersAppend(flushed) => flushed.io_completed(result),
             // Ignore a send error: the caller may have stopped waiting.
-            Self::Vote(done) | Self::Other(done) => drop(done.send(result)),
+            Self::Other(done) => drop(done.send(result)),
         }
     }
 }
@@ -114,17 +113,20 @@ pub struct Worker {
     index: Arc<Mutex<Index>>,
     /// The indexes of the purged entries that are still on the disk.
     removing: Range<u64>,
-    /// The waiters that get their answer once the log is written anew, in order. `None` while the
-    /// worker withholds nothing.
-    withheld: Option<Vec<Waiter>>,
+    /// The index after the last entry that the engine has got.
+    end: u64,
+    pub loss: Arc<Loss>,
     verified: Instant,
     last_job: Instant,
 }
 
 impl Worker {
     pub fn new(engine: Arc<dyn LogEngine>, failure: Arc<Failure>, stall: Arc<Stall>, index: Arc<Mutex<Index>>) -> Self {
-        let (first, now) = (index.lock().first, Instant::now());
-        Self { engine, failure, stall, index, removing: first..first, withheld: None, verified: now, last_job: now }
+        let first = index.lock().first;
+        let end = index.lock().last.map_or(first, |last| last.index + 1);
+        let now = Instant::now();
+        let loss = Arc::default();
+        Self { engine, failure, stall, index, removing: first..first, end, loss, verified: now, last_job: now }
     }
 
     /// Returns how long to wait for a job before the next call of [`Worker::begin`]. Now and then
@@ -173,18 +175,18 @@ impl Worker {
         }
         self.stall.ended();
         if let (Ok(()), Some(last)) = (result, batch.last) {
-            self.index.lock().cache.durable(last);
+            self.index.lock().note_durable(last);
         }
-        if result.is_ok() && !self.engine.is_in_place() && self.withheld.is_none() {
+        if result.is_ok() && !self.engine.is_in_place() && !self.loss.is_present() {
             self.verify();
-            self.withhold();
-        }
-        for waiter in batch.waiters {
-            match (&mut self.withheld, &waiter) {
-                (Some(withheld), Waiter::Append(_) | Waiter::Vote(_)) if result.is_ok() => withheld.push(waiter),
-                _ => waiter.answer(result),
+            if self.index.lock().damage.is_some() || self.failure.message().is_some() {
+                self.loss.begin();
             }
         }
+        // Only the followers' copies count then. The answer to a later append covers these too.
+        let is_lost = result.is_ok() && self.loss.is_present();
+        let counts = |waiter: &Waiter| !(is_lost && matches!(waiter, Waiter::LeadersAppend(_)));
+        batch.waiters.into_iter().filter(counts).for_each(|waiter| waiter.answer(result));
         if result.is_ok() {
             self.shrink(batch.shrinks_within);
             if let Some((evidence, done)) = batch.rewrite {
@@ -205,15 +207,6 @@ impl Worker {
         self.verified = Instant::now();
     }
 
-    /// Only a rewrite ends this, and only known damage leads to one.
-    fn withhold(&mut self) {
-        let has_reason = self.index.lock().damage.is_some() || self.failure.message().is_some();
-        if has_reason && self.withheld.is_none() {
-            tracing::error!("a restart wouldn't find the log, so this member acknowledges nothing until it is mended");
-            self.withheld = Some(Vec::new());
-        }
-    }
-
     /// Whether there are purged entries left to remove. Always false after a failure, because the
     /// worker then writes nothing.
     fn has_more(&self) -> bool {
@@ -222,20 +215,23 @@ impl Worker {
 
     fn gather(&mut self, job: Job, batch: &mut Batch) {
         let waiter = match job {
-            Job::Append { committed, records, flushed, .. } => {
+            Job::Append { committed, records, flushed, leads, .. } => {
                 batch.writes.extend(committed);
                 batch.last = records.last().map(|(index, _)| *index).or(batch.last);
+                self.end = records.last().map_or(self.end, |(index, _)| index + 1);
                 batch.writes.extend(records.into_iter().map(|(index, record)| Write::Append { index, record }));
                 #[cfg(madsim)]
                 plant!(AppendBeforeSync => return flushed.io_completed(Ok(())));
-                Waiter::Append(flushed)
+                if leads { Waiter::LeadersAppend(flushed) } else { Waiter::Append(flushed) }
             }
             Job::Write { write, done } => {
-                let is_vote = matches!(write, Some(Write::Mark { mark: Mark::Vote, .. }));
+                if let Some(Write::Truncate { from }) = write {
+                    self.end = self.end.min(from);
+                }
                 batch.writes.extend(write);
                 #[cfg(madsim)]
                 plant!(VoteBeforeSync if crate::mistakes::is_vote(&batch.writes) => return drop(done.send(Ok(()))));
-                if is_vote { Waiter::Vote(done) } else { Waiter::Other(done) }
+                Waiter::Other(done)
             }
             Job::Purge { upto, mark, done } => {
                 batch.writes.push(mark);
@@ -246,7 +242,6 @@ impl Worker {
                 batch.shrinks_within = Some(room);
                 Waiter::Other(done)
             }
-            Job::Withhold => return self.withhold(),
             Job::Rewrite { evidence, done } => return batch.rewrite = Some((evidence, done)),
         };
         batch.waiters.push(waiter);
@@ -284,12 +279,16 @@ impl Worker {
     }
 
     fn rewrite(&mut self, evidence: Option<String>) -> io::Result<()> {
+        let first = self.first_kept();
+        // The cache may also have entries of queued jobs, and lack those that one will truncate.
+        let cached = self.index.lock().cache.all_within(first..self.end);
+        let newest = cached.iter().map(|entry| (entry.log_id.index, record::seal_entry(entry))).collect();
         self.stall.begun();
-        let rewritten = self.engine.rewrite(self.first_kept(), evidence.as_deref());
+        let rewritten = self.engine.rewrite(&Kept { first, newest }, evidence.as_deref());
         self.stall.ended();
         rewritten.inspect_err(|error| self.failure.set_by_disk("the log can't be rewritten", error))??;
         self.index.lock().damage = None;
-        self.withheld.take().into_iter().flatten().for_each(|waiter| waiter.answer(&Ok(())));
+        self.loss.end();
         Ok(())
     }
 
@@ -308,14 +307,17 @@ impl Worker {
 
 #[cfg(test)]
 mod tests {
+    use openraft_rt::{AsyncRuntime, Oneshot};
+
     use super::*;
     use crate::{
         MemoryDisk,
+        runtime::Runtime,
         storage::{
-            backends::{Flaw, ReadLog as _, disk::DiskEngine},
+            backends::{Mark, ReadLog as _, disk::DiskEngine},
             log_store::queue::{Queue, run},
         },
-        tests::fixtures::scratch,
+        tests::fixtures::{blank, log_id, scratch},
     };
 
     #[test]
@@ -334,54 +336,72 @@ mod tests {
         assert!(!worker.has_more());
     }
 
+    /// Runs a job, and returns its answer, if it gets one.
+    fn answer(worker: &mut Worker, job: impl FnOnce(Done) -> Job) -> Option<io::Result<()>> {
+        let (done, mut outcome) = tokio::sync::oneshot::channel();
+        run(worker, Some(job(done)), std::iter::empty());
+        outcome.try_recv().ok()
+    }
+
+    fn rewrite(done: Done) -> Job {
+        Job::Rewrite { evidence: None, done }
+    }
+
+    /// Appends entries, and returns the answer that raft gets, if any.
+    fn append(worker: &mut Worker, indexes: Range<u64>, leads: bool) -> Option<io::Result<()>> {
+        let records = indexes.map(|index| (index, record::seal_entry(&blank(log_id(1, index))))).collect();
+        let (signal, mut outcome) = <<Runtime as AsyncRuntime>::Oneshot as Oneshot>::channel::<io::Result<()>>();
+        let job = Job::Append { committed: None, records, flushed: Flushed::signal(signal), may_wait: false, leads };
+        run(worker, Some(job), std::iter::empty());
+        outcome.try_recv().ok()
+    }
+
     #[test]
-    fn a_vote_in_a_deleted_file_is_acknowledged_only_after_the_rewrite() {
+    fn a_write_into_a_deleted_file_is_answered_but_the_log_is_lost_until_the_rewrite() {
         let directory = scratch();
         let engine = Arc::new(DiskEngine::open(&directory.path().join("log")).unwrap());
-        let mut worker = Worker::new(engine, Arc::default(), Arc::default(), Arc::default());
-        let mut submit = |job: &dyn Fn(Done) -> Job| {
-            let (done, outcome) = tokio::sync::oneshot::channel();
-            run(&mut worker, Some(job(done)), std::iter::empty());
-            outcome
-        };
+        let worker = &mut Worker::new(engine, Arc::default(), Arc::default(), Arc::default());
         let vote = |done| Job::Write { write: Some(Write::Mark { mark: Mark::Vote, value: "vote".into() }), done };
-        let rewrite = |done| Job::Rewrite { evidence: None, done };
-        submit(&vote).try_recv().unwrap().unwrap();
+        answer(worker, vote).unwrap().unwrap();
+        assert!(!worker.loss.is_present());
 
         // No rename can mend a file behind a link.
         let file = directory.path().join("log/db");
         std::fs::remove_file(&file).unwrap();
         std::os::unix::fs::symlink("nowhere", &file).unwrap();
-        let mut voted = submit(&vote);
-        submit(&rewrite).try_recv().unwrap().unwrap_err();
-        assert!(voted.try_recv().is_err());
+        answer(worker, vote).unwrap().unwrap();
+        answer(worker, rewrite).unwrap().unwrap_err();
+        assert!(worker.loss.is_present());
 
         std::fs::remove_file(&file).unwrap();
-        submit(&rewrite).try_recv().unwrap().unwrap();
-        voted.try_recv().unwrap().unwrap();
-        submit(&vote).try_recv().unwrap().unwrap();
-    }
-
-    /// Returns the answer that a vote gets at once, if any.
-    fn answer_to_vote(worker: &mut Worker) -> Option<io::Result<()>> {
-        let (done, mut outcome) = tokio::sync::oneshot::channel();
-        let write = Some(Write::Mark { mark: Mark::Vote, value: "vote".into() });
-        run(worker, Some(Job::Write { write, done }), std::iter::empty());
-        outcome.try_recv().ok()
+        answer(worker, rewrite).unwrap().unwrap();
+        answer(worker, vote).unwrap().unwrap();
+        assert!(!worker.loss.is_present());
     }
 
     #[test]
-    fn a_worker_withholds_only_successes_and_only_if_it_is_told_to_after_damage() {
-        let (disk, index) = (MemoryDisk::new(), Arc::new(Mutex::new(Index::default())));
-        let mut worker = Worker::new(Arc::new(disk.open()), Arc::default(), Arc::default(), index.clone());
-        run(&mut worker, Some(Job::Withhold), std::iter::empty());
-        assert!(matches!(answer_to_vote(&mut worker), Some(Ok(()))), "no rewrite would end the wait");
-        index.lock().note_damage(Flaw::new("log/db".as_ref(), "it is damaged"));
-        assert!(matches!(answer_to_vote(&mut worker), Some(Ok(()))), "the file is still in place");
-        run(&mut worker, Some(Job::Withhold), std::iter::empty());
-        assert!(answer_to_vote(&mut worker).is_none());
+    fn a_leaders_copy_in_a_lost_log_doesnt_count() {
+        let disk = MemoryDisk::new();
+        let worker = &mut Worker::new(Arc::new(disk.open()), Arc::default(), Arc::default(), Arc::default());
+        append(worker, 0..1, true).unwrap().unwrap();
+        disk.delete_log();
+        assert!(append(worker, 1..2, true).is_none());
+        append(worker, 2..3, false).expect("a follower's raft waits for this").unwrap();
         disk.crash();
-        assert!(matches!(answer_to_vote(&mut worker), Some(Err(_))));
+        append(worker, 3..4, true).expect("an error always counts").unwrap_err();
+    }
+
+    #[test]
+    fn a_rewrite_takes_uncommitted_entries_from_memory_but_none_of_a_queued_job() {
+        let disk = MemoryDisk::new();
+        let worker = &mut Worker::new(Arc::new(disk.open()), Arc::default(), Arc::default(), Arc::default());
+        append(worker, 0..6, false).unwrap().unwrap();
+        answer(worker, |done| Job::Write { write: Some(Write::Truncate { from: 4 }), done }).unwrap().unwrap();
+        (2..6).for_each(|index| worker.index.lock().cache.push(blank(log_id(1, index))));
+        assert!(disk.damage(3));
+        answer(worker, rewrite).unwrap().unwrap();
+        assert!(!disk.is_damaged());
+        assert_eq!(disk.open().bounds().unwrap(), Some((0, 3)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::home::Stores;
 use crate::{
     assertions::assert_in_tests,
     storage::{
-        backends::{Flaw, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
+        backends::{Flaw, Kept, LogEngine, Mark, ReadLog, Write, memory::MemoryDisk},
         displaced::Displaced,
         pace::Pace,
         snapshots::files::{FileWriter, Files},
@@ -95,8 +95,8 @@ impl LogEngine for Standby {
         self.log().check(pace)
     }
 
-    fn rewrite(&self, first: u64, finding: Option<&str>) -> io::Result<io::Result<()>> {
-        self.log().rewrite(first, finding)
+    fn rewrite(&self, kept: &Kept, finding: Option<&str>) -> io::Result<io::Result<()>> {
+        self.log().rewrite(kept, finding)
     }
 
     fn close(&self) {

@@ -298,6 +298,14 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Notes the newest snapshot as damaged if it is missing. This reads nothing, but blocks.
+    pub fn look_for_newest(&self) {
+        let Some(name) = self.inner.current.lock().as_ref().map(|current| current.name.clone()) else { return };
+        if self.inner.files.open(&name).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            self.refuse(&name, &"it is missing");
+        }
+    }
+
     /// Returns the damage that was found since the last call. The files have no directory.
     pub fn take_findings(&self) -> Vec<Flaw> {
         std::mem::take(&mut self.inner.findings.lock())

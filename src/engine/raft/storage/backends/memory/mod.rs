@@ -17,7 +17,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
-use super::{Flaw, LogEngine, Mark, ReadLog, Write};
+use super::{Flaw, Kept, LogEngine, Mark, ReadLog, Write};
 use crate::storage::{
     pace::Pace,
     paths::LOG,
@@ -397,14 +397,15 @@ impl LogEngine for Handle {
         self.reading(|inner| inner.rotten_from(0))?.map_or(Ok(()), |index| Err(rotten(index)))
     }
 
-    fn rewrite(&self, first: u64, _finding: Option<&str>) -> io::Result<io::Result<()>> {
-        if let Some(index) = self.with(|inner| inner.rotten_from(first))? {
+    fn rewrite(&self, kept: &Kept, _finding: Option<&str>) -> io::Result<io::Result<()>> {
+        if let Some(index) = self.with(|inner| inner.rotten_from(kept.first))?.filter(|it| kept.copied().contains(it)) {
             return Ok(Err(rotten(index)));
         }
         if self.disk.room() == 0 {
             return Ok(Err(full()));
         }
-        self.write(&[Write::Remove { indexes: 0..first }])?;
+        self.write(&[Write::Remove { indexes: 0..kept.first }])?;
+        self.write(&kept.appends())?;
         self.with(|inner| inner.is_log_deleted = false)?;
         self.sync().map(Ok)
     }
