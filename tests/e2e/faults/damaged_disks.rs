@@ -223,13 +223,20 @@ async fn a_repair_ends_only_when_all_deleted_files_are_back() {
         cluster.raw(1).status().await.unwrap().snapshot_index
     };
     poll("a snapshot", snapshot_index, |index| *index > 0).await;
+    let token = fs::read(data.join(".machine-token")).unwrap();
+    let has_history = async || data.join(".lock-history").exists();
+    poll("the lock history", has_history, |exists| *exists).await;
     cluster.node(1).pause().await.unwrap();
     ["log", "snapshots"].iter().for_each(|folder| fs::remove_dir_all(data.join(folder)).unwrap());
-    ["lock", "log.synced", ".member"].iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
+    let others = ["lock", "log.synced", ".member", ".machine-token", ".lock-history"];
+    others.iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
     cluster.node(1).resume().await.unwrap();
     until_alarms(&cluster, 1, &["repaired"]).await;
+    assert!(data.join(".member").exists() && File::open(data.join("lock")).unwrap().try_lock().is_err());
+    let missing = async || Vec::from_iter(others.into_iter().filter(|file| !data.join(file).exists()));
+    poll("all files to return", missing, |missing| missing.is_empty()).await;
+    assert_eq!(fs::read(data.join(".machine-token")).unwrap(), token);
     cluster.kill([1]).await;
-    assert!(data.join(".member").exists());
     cluster.spawn([1]);
     expect_all_keys(&cluster, 1).await;
 }

@@ -5,6 +5,7 @@
 //! needs this member's Raft, so Raft [never waits](crate::storage::log_store::loss) for it.
 
 use std::{
+    fs::File,
     io,
     path::PathBuf,
     sync::Arc,
@@ -58,8 +59,12 @@ pub fn start(parts: &Arc<Parts>, replica: Arc<Replica>) {
     if parts.settings.scrub_interval.is_zero() && matches!(parts.settings.data, DataPlace::Memory(_)) {
         return;
     }
-    let scrubber =
-        Scrubber { parts: parts.clone(), reclaimer: Reclaimer::new(parts, replica), mended: Mutex::default() };
+    let scrubber = Scrubber {
+        parts: parts.clone(),
+        reclaimer: Reclaimer::new(parts, replica),
+        mended: Mutex::default(),
+        lock: Mutex::default(),
+    };
     Runtime::spawn(async move {
         let work = async {
             scrubber.await_own_files().await;
@@ -74,6 +79,8 @@ struct Scrubber {
     reclaimer: Reclaimer,
     /// A finding in the member file, which its check has written anew at once.
     mended: Mutex<Option<Flaw>>,
+    /// The directory's lock, if its first file was deleted.
+    lock: Mutex<Option<File>>,
 }
 
 impl Scrubber {
@@ -116,7 +123,18 @@ impl Scrubber {
         if let Some(flaw) = mended? {
             *self.mended.lock() = Some(flaw);
         }
+        self.restore_lock().await;
         checked
+    }
+
+    /// The file holds no data, so a failure mustn't hold a repair up.
+    async fn restore_lock(&self) {
+        let home = self.parts.disk.home.clone();
+        match blocking(move || home.restore_lock()).await.flatten() {
+            Ok(None) => {}
+            Ok(restored) => *self.lock.lock() = restored,
+            Err(error) => tracing::warn!(%error, "the data directory's lock file can't be created again"),
+        }
     }
 
     /// Only this task reports findings, so that no repair ends the alarm of another.
@@ -172,6 +190,7 @@ impl Scrubber {
                 Runtime::sleep(pause).await;
                 pause = RETRY_PAUSE_MAX.min(pause * 2);
             }
+            self.restore_lock().await;
             tracing::info!("this member has written its damaged files anew, and nothing is lost");
             self.repaired().await;
         }

@@ -1,5 +1,7 @@
 //! Assembles, starts and stops a whole server.
 
+#[cfg(not(madsim))]
+mod machine_token;
 #[cfg(all(test, not(madsim)))]
 mod tests;
 
@@ -191,25 +193,13 @@ fn begin_audit(settings: &Settings, replica: &Arc<Replica>) -> Result<Option<Tra
     Ok(Some(trail))
 }
 
-/// Creates the authenticator, and writes the machine token. A directory with damaged files gets its
-/// token only once they have moved aside.
+/// Creates the authenticator, and keeps the machine token in the data directory.
 #[cfg(not(madsim))]
 fn identities(jwt: Option<Issuer>, settings: &Settings, node: &Node, stopping: &Stopping) -> Identities {
     let identities = Identities::new(jwt);
-    let Some(directory) = settings.data_dir() else { return identities };
-    let write_token = identities.machine_token_writer(directory.clone());
-    if !node.awaits_repair() {
-        write_token();
-        return identities;
+    if let Some(directory) = settings.data_dir() {
+        machine_token::keep(directory, &identities, node, stopping);
     }
-    let (node, stopping) = (node.clone(), stopping.clone());
-    let write_later = async move {
-        while node.awaits_repair() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        ringfence_replica::blocking(write_token).await
-    };
-    spawn(async move { stopping.run(write_later).await });
     identities
 }
 

@@ -2,6 +2,7 @@
 //! can implement.
 
 use std::{
+    fs::File,
     io::{self, Write as _},
     sync::Arc,
     time::SystemTime,
@@ -16,7 +17,7 @@ use crate::storage::{
     evidence,
     held::Held,
     pace::Pace,
-    paths::{EVIDENCE, LOG, MARKER, MEMBER, Paths, READY, SNAPSHOTS, TAIL, is_of_database},
+    paths::{EVIDENCE, LOCK, LOG, MARKER, MEMBER, Paths, READY, SNAPSHOTS, TAIL, is_of_database},
     snapshots::{
         DAMAGED, SUFFIX,
         files::{Files, RealFiles},
@@ -43,6 +44,11 @@ pub trait Home: Send + Sync + 'static {
 
     /// Replaces the member file in one step, or removes it.
     fn write_member_file(&self, bytes: Option<&[u8]>) -> io::Result<()>;
+
+    /// Creates and locks the lock file, if it was deleted. The lock lasts while the file is open.
+    fn restore_lock(&self) -> io::Result<Option<File>> {
+        Ok(None)
+    }
 
     /// Lists the folders in `.damaged`; `None` if that doesn't exist.
     fn evidence(&self) -> io::Result<Option<Vec<String>>>;
@@ -87,6 +93,15 @@ impl Home for Held {
 
     fn write_member_file(&self, bytes: Option<&[u8]>) -> io::Result<()> {
         write_member_file(&self.root, bytes)
+    }
+
+    fn restore_lock(&self) -> io::Result<Option<File>> {
+        if self.root.has(LOCK)? {
+            return Ok(None);
+        }
+        let file = self.root.write(LOCK)?;
+        file.try_lock()?;
+        Ok(Some(file))
     }
 
     fn evidence(&self) -> io::Result<Option<Vec<String>>> {

@@ -2,14 +2,10 @@
 //! the server's OS user can read. The token gives that user nothing new, since the user can already
 //! read all data files.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
-};
+use std::io::{self, Write as _};
 
 use ring::digest::{SHA256, digest};
+use ringfence_machine::folder::{Folder, unless_missing};
 
 use super::tokens::encoded;
 
@@ -17,19 +13,20 @@ use super::tokens::encoded;
 const FILE: &str = ".machine-token";
 pub(super) const BEGINNING: &str = "rfm.";
 
-/// Writes a new token, which is valid until the server restarts.
-pub(super) fn write(directory: &Path) -> io::Result<String> {
-    let token = format!("{BEGINNING}{}", encoded(&rand::random::<[u8; 32]>()));
-    let (file, new) = (directory.join(FILE), directory.join(format!("{FILE}.new")));
-    // Remove a leftover file first, because it may have other permissions.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut written = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    written.write_all(format!("{token}\n").as_bytes())?;
-    fs::rename(new, file)?;
-    Ok(token)
+/// Returns a new token, which is valid until the server restarts.
+pub(super) fn new() -> String {
+    format!("{BEGINNING}{}", encoded(&rand::random::<[u8; 32]>()))
+}
+
+pub(super) fn write(directory: &Folder, token: &str) -> io::Result<()> {
+    let draft = format!("{FILE}.new");
+    directory.create_private(&draft)?.write_all(format!("{token}\n").as_bytes())?;
+    directory.rename(&draft, FILE)
+}
+
+/// Whether the file was deleted or emptied.
+pub(super) fn is_missing(directory: &Folder) -> io::Result<bool> {
+    unless_missing(directory.read(FILE))?.map_or(Ok(true), |file| Ok(file.metadata()?.len() == 0))
 }
 
 /// Whether `token` is the machine token. Compares hashes, so that the timing reveals nothing about

@@ -16,12 +16,14 @@ pub(crate) mod tokens;
 
 use std::{
     collections::HashMap,
-    path::PathBuf,
+    io,
+    path::Path,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use parking_lot::Mutex;
+use ringfence_machine::folder::Folder;
 
 use self::logins::Logins;
 pub use self::{
@@ -58,16 +60,20 @@ impl Identities {
         Self { jwt: jwt.map(Arc::new), ..Self::default() }
     }
 
-    /// Returns a call that writes a new machine token into `directory`. This authenticator accepts
-    /// the token from then on.
-    pub fn machine_token_writer(&self, directory: PathBuf) -> impl FnOnce() + Send + use<> {
-        let token = self.machine.clone();
-        move || match machine::write(&directory) {
-            Ok(written) => drop(token.set(written)),
-            Err(error) => {
-                tracing::warn!(%error, "the machine token can't be written, so it can't be used to regain access");
+    /// Returns a blocking call that writes a new machine token into a directory. This authenticator
+    /// accepts the token from then on. Later calls write the same token again if its file is gone.
+    pub fn machine_token_writer(&self, path: &Path) -> io::Result<impl Fn() -> io::Result<()> + Clone + Send + use<>> {
+        // The directory is held open, because another volume may be mounted on its path later.
+        let directory = Arc::new(Folder::open(path)?);
+        let accepted = self.machine.clone();
+        Ok(move || match accepted.get() {
+            Some(token) if machine::is_missing(&directory)? => machine::write(&directory, token),
+            Some(_) => Ok(()),
+            None => {
+                let token = machine::new();
+                machine::write(&directory, &token).map(|()| drop(accepted.set(token)))
             }
-        }
+        })
     }
 
     /// Returns the principal for these credentials. A token takes precedence over a certificate.
@@ -121,11 +127,17 @@ mod tests {
     fn only_the_token_in_the_members_own_file_is_the_machines() {
         let (directory, identities) = (tempfile::tempdir().unwrap(), Identities::default());
         fs::write(directory.path().join(".machine-token.new"), "left by a crash").unwrap();
-        let of_last_start = machine::write(directory.path()).unwrap();
-        identities.machine_token_writer(directory.path().into())();
+        let folder = Folder::open(directory.path()).unwrap();
+        let of_last_start = machine::new();
+        machine::write(&folder, &of_last_start).unwrap();
+        let write_token = identities.machine_token_writer(directory.path()).unwrap();
+        write_token().unwrap();
         let file = directory.path().join(".machine-token");
         assert_eq!(fs::metadata(&file).unwrap().mode() & 0o077, 0);
-        let token = fs::read_to_string(file).unwrap();
+        let token = fs::read_to_string(&file).unwrap();
+        fs::write(&file, "").unwrap();
+        write_token().unwrap();
+        assert_eq!(fs::read_to_string(file).unwrap(), token);
         assert!(identities.identify(Some(token.trim()), Some("alice")).has_the_machine());
 
         let why = |token: &str| identities.by_token(token).unwrap_err();

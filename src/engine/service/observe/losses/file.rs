@@ -7,7 +7,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _, Seek as _, Write as _},
     path::Path,
     time::SystemTime,
 };
@@ -93,6 +93,11 @@ impl Writer {
             directory.rename(draft, NAME)?;
         }
         Ok(Self { file, instance, appended_bytes: 0 })
+    }
+
+    /// Whether the file still has its name and its length.
+    pub fn is_in(&self, directory: &Folder) -> io::Result<bool> {
+        Ok(directory.has(NAME)? && self.file.metadata()?.len() >= (&self.file).stream_position()?)
     }
 
     pub fn can_append(&self, instance: u64, records: &LockRecords) -> bool {

@@ -167,7 +167,7 @@ impl Keeper {
         let unsaved = self.history.settled().take_unsaved();
         // After an error, the slot stays empty, and the next save writes everything.
         let writer = match slot.take().zip(unsaved) {
-            Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) => {
+            Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) && writer.is_in(directory)? => {
                 if is_due || file::has_incidents(&unsaved) {
                     writer.append(&unsaved)?;
                 }
