@@ -66,3 +66,13 @@ fn the_files_move_beside_their_note_and_overwrite_nothing() {
     home.move_aside("first").unwrap_err();
     assert_eq!(fs::read_to_string(place.marker()).unwrap(), "old");
 }
+
+/// A reload reads the whole file from the disk twice, and first syncs it.
+#[test]
+fn a_search_for_marks_reloads_no_file() {
+    let directory = scratch();
+    let home = Held::open(directory.path()).unwrap();
+    // A link to itself fails a reload.
+    std::os::unix::fs::symlink(home.paths.tail(), home.paths.tail()).unwrap();
+    home.remains(&[Mark::Identity]).unwrap();
+}

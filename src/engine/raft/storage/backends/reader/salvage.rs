@@ -43,16 +43,16 @@ impl Salvaged {
         Self { keeps_chunks: true, ..Self::default() }.filled(paths)
     }
 
-    /// Reads only the marks, which takes little memory.
+    /// Reads only the marks, which takes little memory. It doesn't bypass the cache: a start has
+    /// just read the disk, and a mark that only the cache has is true as well.
     pub fn read_marks(paths: &Paths) -> io::Result<Self> {
-        layout::reload_all(paths)?;
         Self::default().filled(paths)
     }
 
     /// Returns the id and the last batch of the database that is at the log's path, if it shows
     /// them. A running member may call this.
     pub fn last_batch(paths: &Paths) -> Option<Marked> {
-        let log = Self::default().filled(paths).ok()?;
+        let log = Self::read_marks(paths).ok()?;
         Some(Marked { number: log.number(NUMBER)?, id: log.number(ID), digest: None })
     }
 
