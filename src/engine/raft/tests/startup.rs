@@ -1,9 +1,17 @@
 //! Tests that a node refuses to start on an unsuitable disk, and checks the error messages.
 
+use openraft::storage::RaftLogStorage as _;
 use ringfence_consensus::Membership as _;
+use ringfence_replica::Replica;
 
-use super::harness::*;
-use crate::{DataPlace, NodeSettings, StartError};
+use super::{
+    fixtures::{blank, log_id, open_disk, voters_since},
+    harness::*,
+};
+use crate::{
+    DataPlace, NodeSettings, StartError,
+    types::{Flushed, SnapshotMeta, Vote},
+};
 
 async fn refusal(settings: NodeSettings) -> StartError {
     start(settings).await.err().expect("it starts")
@@ -112,4 +120,22 @@ async fn a_damaged_snapshot_falls_back_and_two_are_refused() {
     let error = refusal(plan.settings(1)).await;
     assert!(matches!(error, StartError::Damaged { .. }), "{error}");
     assert!(error.to_string().contains(".snapshot"), "{error}");
+}
+
+/// The member has crashed between the installation of a leader's snapshot and its purge.
+#[tokio::test]
+async fn a_start_purges_through_a_snapshot_beyond_a_tail_of_a_higher_term() {
+    let plan = Plan::in_memory(3);
+    let mut disk = open_disk(1, plan.settings(1).data).unwrap();
+    disk.log.append([log_id(1, 0), log_id(1, 1), log_id(3, 2)].map(blank), Flushed::noop()).await.unwrap();
+    disk.log.save_vote(&Vote::new_committed(4, 2)).await.unwrap();
+    let meta = SnapshotMeta { last_log_id: Some(log_id(2, 9)), last_membership: voters_since(log_id(1, 0)) };
+    disk.snapshots.write(&meta, &Replica::new().state().1).unwrap();
+    disk.log.close().await;
+
+    let running = plan.start(1).await;
+    assert_eq!(running.node.parts().disk.log.end(), meta.last_log_id);
+    let status = running.node.status();
+    assert_eq!((status.purged, status.last_log), (9, 9));
+    running.stop().await;
 }

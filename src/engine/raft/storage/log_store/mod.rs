@@ -156,6 +156,18 @@ impl LogStore {
         self.shared.floor.store(index, Ordering::Release);
     }
 
+    /// Finishes the installation of a snapshot that a crash has interrupted before its purge.
+    ///
+    /// openraft does that itself only if the snapshot's last id is the greater one. But the log may
+    /// end earlier with uncommitted entries of a higher term, and the next append would leave a
+    /// gap.
+    pub async fn purge_if_behind(&self, covered: Option<LogId>) -> io::Result<()> {
+        match covered.zip(self.end()) {
+            Some((covered, end)) if end.index < covered.index => self.clone().purge(covered).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Ends the replication streams that need entries up to this index, so that a purge of those
     /// entries no longer waits for them.
     pub fn stop_sending_up_to(&self, index: u64) {
