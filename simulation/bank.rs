@@ -104,6 +104,7 @@ pub const EXPECTED: &[Expected] = expected! {
     QueueMissingInSnapshot, Default, true, ["replicas", "one_owner", "queue_order"];
     RetriesMissingInSnapshot, Storm, false, ["replicas", "one_effect"];
     NoRetryTable, Network, true, ["one_effect", "linearizable_keys"];
+    SingleWriteForgotten, Network, false, ["one_effect", "linearizable_keys", "numbered_names"];
     WatchResumesLate, Network, true, ["watches"];
     WatchResumesEarly, Network, true, ["watches"];
     UncommittedEvent, Default, true, ["watches"];

@@ -23,10 +23,11 @@ impl Worker {
 }
 
 /// A worker that writes keys. With `numbered`, it writes within sessions, so that the cluster
-/// recognizes retries.
+/// recognizes retries. Some others write as the command line does, with an id for each write.
 pub(super) async fn writer(mut worker: Worker, numbered: bool) {
     #[cfg(madsim)]
     worker.draw_retry_policy();
+    let is_single = !numbered && worker.chance(0.5);
     let mut session: Option<Session> = None;
     let mut known = None;
     while !worker.stopped() {
@@ -43,7 +44,12 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
             worker.pause().await;
             continue;
         }
-        let kv = session.as_ref().map_or_else(|| worker.client().kv(), Session::kv);
+        let kv = match &session {
+            Some(session) => session.kv(),
+            // Each command is a new process, which begins at any member.
+            None if is_single => worker.any_client().kv_for_single_write(),
+            None => worker.client().kv(),
+        };
         known = write(&mut worker, &kv, session.as_ref().map_or(0, Session::id), known).await;
         if let Some((key, _)) = known.clone().filter(|_| worker.chance(0.2)) {
             let client = worker.any_client();
@@ -76,7 +82,9 @@ async fn write(
         4..7 => {
             // Usually expect the last known value, so that the swap can succeed.
             let (key, expected) = known.unwrap_or((key, None));
-            swap(worker, kv, key, expected, value).await
+            // A write that reads needs a session, so single writes swap only without the read.
+            let reads = worker.chance(0.7);
+            swap(worker, kv, key, expected, value, reads).await
         }
         7..9 => {
             put_all(worker, kv).await;
@@ -96,20 +104,22 @@ pub(super) async fn put(worker: &Worker, kv: &Kv, session: u64, key: &str, value
     Ok(worker.call(action, kv.put(key, value), answer, ended::write).await?.revision)
 }
 
-/// Writes a key if it has the expected value, and otherwise reads it. Returns the key and its
-/// resulting value.
+/// Writes a key if it has the expected value, and otherwise reads it if `reads`. Returns the key
+/// and its resulting value, if that is known.
 async fn swap(
     worker: &Worker,
     kv: &Kv,
     key: String,
     expected: Option<String>,
     value: String,
+    reads: bool,
 ) -> Option<(String, Option<String>)> {
     let compare = match &expected {
         Some(expected) => Compare::value(&key).equals(expected),
         None => Compare::absent(&key),
     };
-    let txn = Txn::new().when(compare).then(Op::put(&key, &value)).otherwise(Op::get(&key));
+    let txn = Txn::new().when(compare).then(Op::put(&key, &value));
+    let txn = if reads { txn.otherwise(Op::get(&key)) } else { txn };
     let action = Action::Swap { key: key.clone(), expected, value: value.clone() };
     let done = worker.call(action, kv.txn(txn), conditional, ended::write).await.ok()?;
     let there = match done.results.first() {

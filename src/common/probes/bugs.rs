@@ -66,6 +66,8 @@ bank! {
     RetriesMissingInSnapshot = "retries-missing-in-snapshot",
     /// The state caches no replies, so a retried write is applied again.
     NoRetryTable = "no-retry-table",
+    /// The state doesn't recognise the retry of a write without a session, and applies it again.
+    SingleWriteForgotten = "single-write-forgotten",
     /// A watch resumes one revision too late.
     WatchResumesLate = "watch-resumes-late",
     /// A watch resumes one revision too early.

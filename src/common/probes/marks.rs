@@ -69,6 +69,8 @@ marks! {
     ANSWERED_BY_FOLLOWER = "follower took a reply from its own state",
     /// A retried request got the cached reply of its first attempt.
     RETRY_REMEMBERED = "retry was answered from the remembered replies",
+    /// The same for a write that has an id instead of a session.
+    SINGLE_WRITE_REMEMBERED = "single write was answered from the remembered replies",
     /// A stale read asked for a minimum revision that the member didn't have yet.
     STALE_READ_WAITED = "stale read waited for its smallest revision",
     /// A session expired, and its lock was granted to a waiter.

@@ -27,6 +27,10 @@ impl SingleWrites {
     pub fn recall(&self, id: WriteId, command: u64, newest: Revision) -> Result<Option<&FirstReply>, Refusal> {
         let sequence = id.revision;
         if let Some(first) = self.0.get(&id) {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(SingleWriteForgotten => return Ok(None));
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::SINGLE_WRITE_REMEMBERED);
             return if first.command == command { Ok(Some(first)) } else { Err(Refusal::SequenceReused { sequence }) };
         }
         match self.0.get_min() {
