@@ -44,6 +44,7 @@ pub async fn dial_address(test_cluster: &TestCluster, address: &str) -> Box<dyn 
     roots.add(CertificateDer::from_pem_file(test_cluster.certs().join("ca.pem")).unwrap()).unwrap();
     let (cert, key) =
         (CertificateDer::from_pem_file(own.cert).unwrap(), PrivateKeyDer::from_pem_file(own.key).unwrap());
+    #[allow(deprecated, reason = "rustls deprecates ring, on which the product's TLS is built")]
     let config = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(vec![cert], key).unwrap();
     Box::new(TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), stream).await.unwrap())
 }

@@ -46,6 +46,7 @@ impl StepService {
         let tls = certificate.map(|files| {
             let chain = vec![CertificateDer::from_pem_file(files.cert).unwrap()];
             let key = PrivateKeyDer::from_pem_file(files.key).unwrap();
+            #[allow(deprecated, reason = "rustls deprecates ring, on which the product's TLS is built")]
             let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
             TlsAcceptor::from(Arc::new(config))
         });
