@@ -61,7 +61,7 @@ impl Expected {
             Bug::RepairLoops => Some("damaged-twice"),
             Bug::ReadmissionsInTurn | Bug::BarrierAnnouncedBriefly => Some("damaged-pair"),
             Bug::RefusedOfferIgnored => Some("damaged-without-room"),
-            Bug::RestoredMinorityFounds | Bug::RestoredRivalIgnored => Some("restore-behind-partition"),
+            Bug::RestoredMinorityFounds | Bug::PledgeReplaced => Some("restore-behind-partition"),
             _ => None,
         }
     }
@@ -218,7 +218,7 @@ pub const EXPECTED: &[Expected] = expected! {
     ReplacedDiskVotes, Calm, true, ["scenario"];
     EachRestoreFounds, Calm, true, ["scenario"];
     RestoredMinorityFounds, Calm, true, ["scenario"];
-    RestoredRivalIgnored, Calm, true, ["scenario"];
+    PledgeReplaced, Calm, true, ["scenario"];
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"];
     RedisEndNotCompared, Redis, true, ["redis_linearizable"];
     RedisTokenKept, Redis, false, ["redis_tokens"];

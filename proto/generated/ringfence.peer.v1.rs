@@ -652,15 +652,9 @@ pub struct Standing {
     pub stage: i32,
     #[prost(message, optional, tag = "2")]
     pub origin: ::core::option::Option<super::super::storage::v1::Origin>,
-    /// The number of voters.
-    #[prost(uint64, tag = "3")]
-    pub voters: u64,
-    /// The voters are more than half of all members that this member lists.
-    #[prost(bool, tag = "4")]
-    pub has_most: bool,
-    /// The restored or serving members that this member has heard from since its start.
-    #[prost(uint64, repeated, tag = "5")]
-    pub has_met: ::prost::alloc::vec::Vec<u64>,
+    /// A candidate pledges to itself, and so asks for the pledge of each member that it calls.
+    #[prost(message, optional, tag = "6")]
+    pub pledge: ::core::option::Option<super::super::storage::v1::Pledge>,
 }
 /// A member's state hash after it applied the entry at an index.
 #[allow(clippy::all)]

@@ -90,3 +90,21 @@ guards! {
     /// It stores that refusal, because the leader's log grows.
     RefusalLasts,
 }
+
+guards! {
+    RestoreGuard in RESTORE_GUARDS:
+    /// A candidate founds the cluster only with the pledges of most members.
+    MajorityPledges,
+    /// A member has one pledge at a time, and a candidate's own counts as that one.
+    OnePledge,
+    /// The pledge outlasts a restart.
+    PledgeIsStored,
+    /// A member drops its pledge only for an answer to a call that began after the pledge.
+    AnswerFollowsPledge,
+    /// A candidate that stands again counts no pledge to its earlier attempt.
+    AttemptHasNewId,
+    /// A founder never withdraws.
+    FounderKeepsPledge,
+    /// The cluster serves only once most members are its voters.
+    MajorityVotes,
+}

@@ -1,17 +1,18 @@
-//! Searches all states of the specifications, [`spec`], [`fate`] and [`repair`].
+//! Searches all states of the specifications, [`spec`], [`fate`], [`repair`] and [`restore`].
 //! `tests/model/run --help` has the commands.
 
 mod fate;
 mod guards;
 mod log;
 mod repair;
+mod restore;
 mod spec;
 
 use std::{fmt::Debug, hash::Hash, process::ExitCode};
 
 use stateright::{Checker as _, Model};
 
-use guards::{FATE_GUARDS, FateGuard, GUARDS, Guard, REPAIR_GUARDS, RepairGuard};
+use guards::{FATE_GUARDS, FateGuard, GUARDS, Guard, REPAIR_GUARDS, RESTORE_GUARDS, RepairGuard, RestoreGuard};
 use log::Log;
 use spec::{Bounds, LATE_MAX, Message, Spec, Step};
 
@@ -82,6 +83,10 @@ fn repair_is_safe(title: &str, without: Option<RepairGuard>, prints_steps: bool)
     is_sound(title, repair::Spec { without }, repair::World::violation, prints_steps)
 }
 
+fn restore_is_safe(title: &str, without: Option<RestoreGuard>, prints_steps: bool) -> bool {
+    is_sound(title, restore::Spec { without }, restore::World::violation, prints_steps)
+}
+
 /// Checks that a smaller specification fails without this guard.
 fn needs<G: Copy + Debug>(
     is_safe: fn(&str, Option<G>, bool) -> bool,
@@ -121,6 +126,8 @@ fn run(words: &[String]) -> Result<(), String> {
             FATE_GUARDS.iter().try_for_each(|guard| needs(fate_is_safe, *guard, false))?;
             repair_is_safe("A repair", None, true).then_some(()).ok_or("The design is unsafe.")?;
             REPAIR_GUARDS.iter().try_for_each(|guard| needs(repair_is_safe, *guard, false))?;
+            restore_is_safe("A restore", None, true).then_some(()).ok_or("The design is unsafe.")?;
+            RESTORE_GUARDS.iter().try_for_each(|guard| needs(restore_is_safe, *guard, false))?;
             PROOFS.into_iter().try_for_each(prove)?;
             GUARDS.iter().try_for_each(|guard| refute(*guard, false))
         }
@@ -132,8 +139,12 @@ fn run(words: &[String]) -> Result<(), String> {
             if let Some(guard) = REPAIR_GUARDS.iter().find(|guard| is_named(guard)) {
                 return needs(repair_is_safe, *guard, true);
             }
-            let unknown =
-                format!("There is no guard {name}. The guards are {GUARDS:?}, {FATE_GUARDS:?} and {REPAIR_GUARDS:?}.");
+            if let Some(guard) = RESTORE_GUARDS.iter().find(|guard| is_named(guard)) {
+                return needs(restore_is_safe, *guard, true);
+            }
+            let unknown = format!(
+                "There is no guard {name}. The guards are {GUARDS:?}, {FATE_GUARDS:?}, {REPAIR_GUARDS:?} and {RESTORE_GUARDS:?}."
+            );
             refute(*GUARDS.iter().find(|guard| is_named(guard)).ok_or(unknown)?, true)
         }
         _ => prove(parse_bounds(words).ok_or(format!(

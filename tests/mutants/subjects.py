@@ -192,8 +192,8 @@ READMISSION = Subject(
 
 RESTORED_MEMBERS = Subject(
     files={
-        f"{RAFT}/membership/restored/choice.rs": "^(has_state|has_most|next)$",
-        f"{RAFT}/membership/restored/meeting.rs": "::(standing|ask_all|found_or_wait|decide)$",
+        f"{RAFT}/membership/restored/choice.rs": "(superior|has_majority|may_found|pledge_to|drops|next)$",
+        f"{RAFT}/membership/restored/meeting.rs": "::(answer|ask_all|decide)$",
     },
     unit_tests={"ringfence-raft": ["membership::restored::"]},
     scenarios=["restore", "restore-everywhere", "restore-behind-partition"],

@@ -118,6 +118,9 @@ pub struct Identity {
     /// Absent unless the cluster comes from a backup.
     #[prost(message, optional, tag = "12")]
     pub origin: ::core::option::Option<Origin>,
+    /// The only restored member whose founding may count this one.
+    #[prost(message, optional, tag = "13")]
+    pub pledge: ::core::option::Option<Pledge>,
 }
 /// The file `.member`. It says whose data a directory holds, even if the log is damaged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -227,12 +230,21 @@ pub struct Origin {
     /// Drawn at random by the member that founded the cluster; 0 until this member founds or joins it.
     #[prost(fixed64, tag = "3")]
     pub founding: u64,
-    /// The founder's wall clock at that moment.
-    #[prost(uint64, tag = "4")]
-    pub founded_wall_ms: u64,
     /// This member has heard that a cluster of its name exists, so it never founds one alone.
     #[prost(bool, tag = "5")]
     pub has_seen_cluster: bool,
+}
+/// A restored member's attempt to found the cluster. It needs the pledges of most listed members.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pledge {
+    #[prost(uint64, tag = "1")]
+    pub candidate: u64,
+    /// Drawn at random for each attempt. It becomes the cluster's Origin.founding.
+    #[prost(fixed64, tag = "2")]
+    pub founding: u64,
+    /// The candidate's address, for a member that lists no others.
+    #[prost(string, tag = "3")]
+    pub peer_address: ::prost::alloc::string::String,
 }
 /// First frame of a snapshot file.
 #[derive(Clone, PartialEq, ::prost::Message)]

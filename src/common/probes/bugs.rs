@@ -307,10 +307,10 @@ bank! {
     ReplacedDiskVotes = "replaced-disk-votes",
     /// Each restored member serves as a cluster of its own, without asking the other members.
     EachRestoreFounds = "each-restore-founds",
-    /// A restored member founds the cluster, although no majority answers.
+    /// A restored member founds the cluster without the pledges of a majority.
     RestoredMinorityFounds = "restored-minority-founds",
-    /// A restored member founds the cluster, although its majority has met another such member.
-    RestoredRivalIgnored = "restored-rival-ignored",
+    /// A member pledges to a restored candidate, although it has pledged to another.
+    PledgeReplaced = "pledge-replaced",
     /// A Redis command reads the state's clock without waiting for a new entry to bring that clock
     /// up to date.
     RedisOldClock = "redis-old-clock",

@@ -17,8 +17,7 @@ pub struct Alarm {
 /// The kinds of [`Alarm`], the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AlarmKind {
-    /// This member's state differs from the majority's, or it founded a
-    /// second restored cluster. It serves no requests and doesn't vote.
+    /// This member's state differs from the majority's. It serves no requests and doesn't vote.
     Quarantined,
     /// This member's state differs from the leader's, and neither state is shared by a majority.
     /// The member refuses linearizable reads, and keeps voting.

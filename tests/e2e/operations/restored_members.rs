@@ -1,6 +1,6 @@
 //! An operator restores a backup on every member, as etcd's manual teaches, and gets one cluster.
 
-use ringfence_harness::{TestCluster, binaries, wait::until};
+use ringfence_harness::{TestCluster, wait::until};
 
 use super::rescue::voters_are;
 use crate::common::{BACKUP, save_as_etcdctl};
@@ -64,30 +64,19 @@ async fn members_that_start_together_or_in_turn_form_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_younger_of_two_clusters_stops_and_a_different_backup_is_refused() {
+async fn a_member_with_a_different_backup_refuses_and_counts_for_no_majority() {
     let cluster = restored([BACKUP, BACKUP, OTHER_BACKUP]).await;
-    // Member 3 completes the majority of each founder, and loses its disk in between.
-    cluster.spawn([3]);
-    cluster.revive(2).await;
-    cluster.raw(2).put("k", "first").await.unwrap();
-    cluster.kill([2, 3]).await;
-    std::fs::remove_dir_all(cluster.node(3).data()).unwrap();
-    cluster.restore(3, OTHER_BACKUP).await;
-    cluster.spawn([3]);
-    cluster.revive(1).await;
-    cluster.node(2).spawn().unwrap();
-    refuses(&cluster, 1, "member 2 serves another cluster").await;
+    cluster.spawn([2, 3]);
     let said = refuses(&cluster, 3, "different backup").await;
     assert!(said.contains(BACKUP) && said.contains(OTHER_BACKUP), "{said}");
+    refuses(&cluster, 2, "waits for a majority").await;
+    cluster.spawn([1]);
+    until("a write", async || cluster.raw(2).put("k", "first").await).await;
+    refuses(&cluster, 3, "different backup").await;
 
-    cluster.node(1).stop().await.unwrap();
-    let (code, said) = binaries::run_server(&["check", cluster.node(1).data().to_str().unwrap()]).await;
-    assert!(code == Some(3) && said.contains("serves another cluster"), "{said}");
     cluster.node(3).kill().await.unwrap();
-    for id in [1, 3] {
-        std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
-        cluster.node(id).spawn().unwrap();
-    }
+    std::fs::remove_dir_all(cluster.node(3).data()).unwrap();
+    cluster.node(3).spawn().unwrap();
     assert_one_cluster(&cluster).await;
-    assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("first"));
+    assert_eq!(cluster.raw(3).get("k").await.unwrap().as_deref(), Some("first"));
 }

@@ -40,8 +40,7 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 /// A member's progress towards taking part in raft.
 ///
 /// A member is quarantined if its state [differs](crate::membership::comparison) from the
-/// majority's, its disk was [replaced](crate::membership::replaced), or its restored cluster was
-/// the second one.
+/// majority's, or its disk was [replaced](crate::membership::replaced).
 pub use ringfence_proto::peer::Stage;
 
 /// Decodes a stage. A newer version's stage counts as [`Stage::Blank`].
@@ -164,8 +163,8 @@ impl Participation {
         Ok(())
     }
 
-    /// Returns the lock that a readmission and a restored founder hold, so that this member never
-    /// enters two clusters at once.
+    /// Returns the lock that a readmission, a restored founding and a change of the pledge hold, so
+    /// that this member never enters two clusters at once.
     pub async fn entering(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.entering.lock().await
     }

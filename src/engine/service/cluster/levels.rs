@@ -1,5 +1,6 @@
 //! Raises the cluster's feature level when all members support a higher one, and assigns a random
 //! instance id to a new cluster. The same entry turns roles on if strangers can reach a founder.
+//! A restored cluster gets its id, and so serves, once most of its members are voters.
 //!
 //! While the leader supports a higher level than the cluster uses, the leader polls the members for
 //! their levels. All members must answer, including learners, because a silent member may run an
@@ -84,6 +85,17 @@ fn level_min(node: &dyn Membership) -> u32 {
     node.level().min(LEVEL_SERVED_MIN)
 }
 
+/// Whether the cluster was restored, and doesn't serve yet because the loss of a minority's disks
+/// would lose its writes. The entry with the instance id follows the change of voters in the log,
+/// so its commit proves the majority, and nobody counts again.
+pub(super) fn awaits_voters(node: &dyn Membership, replica: &Replica) -> bool {
+    if !replica.is_newly_restored() {
+        return false;
+    }
+    let members = node.members();
+    2 * members.iter().filter(|member| member.voter).count() <= members.len()
+}
+
 /// Waits until this member has applied the instance id and [`LEVEL_SERVED_MIN`].
 pub(super) async fn until_served(node: &dyn Membership, replica: &Replica) {
     loop {
@@ -107,7 +119,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
             now = node.leadership_changed(&seen) => (seen, polled_since) = (now, None),
             () = sleep(if is_urgent { POLL_EVERY_WHEN_NEW } else { POLL_EVERY }) => {}
         }
-        if !seen.is_me {
+        if !seen.is_me || awaits_voters(node, replica) {
             continue;
         }
         let (level, is_new) = (replica.level(), replica.is_new());

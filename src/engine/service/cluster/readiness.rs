@@ -23,7 +23,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::levels::{LEVEL_SERVED_MIN, until_served};
+use super::levels::{LEVEL_SERVED_MIN, awaits_voters, until_served};
 use crate::reader::{ReadError, Reader};
 
 const BACK_OFF: Duration = Duration::from_millis(100);
@@ -55,6 +55,8 @@ pub enum NotReady {
     /// The cluster is new, or its leader is of version 0.8 and waits for a silent member.
     #[error("this member serves from feature level {LEVEL_SERVED_MIN}, and the leader hasn't raised it from {0} yet")]
     Level(u32),
+    #[error("the restored cluster serves once most of its members have the data and are voters: start them")]
+    AwaitsVoters,
     /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]
     NoLeader,
@@ -114,6 +116,9 @@ impl Readiness {
         }
         if let Some(old) = status.outdated_member.filter(|old| status.leader.is_none_or(|leader| leader == *old)) {
             return Err(NotReady::Outdated(old));
+        }
+        if awaits_voters(&*self.node, &self.replica) {
+            return Err(NotReady::AwaitsVoters);
         }
         if status.leader.is_none() {
             return Err(NotReady::NoLeader);

@@ -1,6 +1,6 @@
 //! The state that the proposer shares with its background tasks and the reader.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use ringfence_replica::{Replica, Stopping};
@@ -28,9 +28,16 @@ pub(crate) struct Inner {
     pub quota: Quota,
     pub history_bytes_max: u64,
     pub slow: Arc<crate::telemetry::slow::SlowLog>,
+    /// If it is set, clients' writes wait until this signal is raised.
+    pub opening: OnceLock<Stopping>,
 }
 
 impl Inner {
+    /// Returns the signal for which clients' writes wait, if they do.
+    pub fn pending_opening(&self) -> Option<&Stopping> {
+        self.opening.get().filter(|opening| !opening.is_stopping())
+    }
+
     /// Returns this term's clock, if this node has started it.
     pub fn clock(&self, term: u64) -> Option<Arc<Clock>> {
         self.clock.read().clone().filter(|clock| clock.term() == term)

@@ -78,8 +78,6 @@ use crate::{
 pub struct Proposer {
     pub(crate) inner: Arc<Inner>,
     renewals: Arc<Renewals>,
-    /// Set by `hold_writes`. Clients' writes then wait until this signal is raised.
-    opening: Arc<OnceLock<Stopping>>,
 }
 
 impl Proposer {
@@ -101,9 +99,9 @@ impl Proposer {
                 clock_started: Notify::new(),
                 history_bytes_max,
                 slow: Arc::default(),
+                opening: OnceLock::new(),
             }),
             renewals: Arc::default(),
-            opening: Arc::default(),
         }
     }
 
@@ -128,12 +126,12 @@ impl Proposer {
 
     /// Holds clients' writes back until the returned signal is raised.
     pub(crate) fn hold_writes(&self) -> Stopping {
-        self.opening.get_or_init(Stopping::new).clone()
+        self.inner.opening.get_or_init(Stopping::new).clone()
     }
 
     /// Waits until clients' writes are no longer held back.
     pub(crate) async fn opened(&self) -> Result<(), WriteError> {
-        let Some(opening) = self.opening.get().filter(|opening| !opening.is_stopping()) else { return Ok(()) };
+        let Some(opening) = self.inner.pending_opening() else { return Ok(()) };
         Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)
     }
 

@@ -31,7 +31,7 @@ const AFTER_RESTORE: &str = "\
 Creates the data directory of one member of a new cluster, whose name must differ from the old cluster's. Pass the settings that the
 server will run with. If members lists others, give them the same list, and leave their directories empty or restore the same
 backup there. Start them together: they form one cluster, and become voters by themselves. A member with a different backup refuses
-to serve. None serves until a majority of the listed members answers, so a lone survivor must list only itself.
+to serve. None serves until most listed members are voters, so a lone survivor must list only itself.
 The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
 
 FILE may also be the data directory of a stopped member, or a copy of a running member's. It isn't changed. Its log is applied up to the
