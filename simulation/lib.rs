@@ -52,6 +52,8 @@ mod availability;
 #[cfg(madsim)]
 pub mod regressions;
 #[cfg(madsim)]
+mod restoring;
+#[cfg(madsim)]
 pub mod scenarios;
 #[cfg(madsim)]
 mod slow_snapshot;

@@ -5,7 +5,7 @@
 //!    small seeds skip this phase.
 //! 3. The rest is repaired. Every operation must work, and all servers must reach the same state.
 //! 4. In some seeds, a majority of the servers then lose their disks. The cluster must then refuse
-//!    to work.
+//!    to work. In some others, an operator restores a backup under faults.
 
 use std::{
     cell::RefCell,
@@ -23,6 +23,7 @@ use std::{
 
 use madsim::{Config, runtime::Runtime, time::TimeHandle};
 use rand::{SeedableRng, rngs::SmallRng};
+use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::{Bug, bugs, hit, marks, seeded};
 use tracing::info;
 
@@ -410,9 +411,19 @@ async fn simulate(
     if let Some((voters, _)) = voters.filter(|_| loses_majority && !schedule.profile.has_real_disks()) {
         let what = lose_majority(&world, &voters).await;
         wrong.extend(what.map(|what| Broken { checker: "durability", at: world.recorder().now(), what }));
+    } else if ends_with_restore(schedule, &world) {
+        let what = crate::restoring::check(&world).await.err();
+        wrong.extend(what.map(|what| Broken { checker: "restores", at: world.recorder().now(), what }));
     }
     world.end().await;
     (history, wrong)
+}
+
+/// The restored members list the world's first servers, and run the newest version.
+fn ends_with_restore(schedule: &Schedule, world: &World) -> bool {
+    let has_first_servers = world.servers().into_iter().eq(1..=u64::from(world.plan().servers));
+    let is_newest = !world.levels_differ() && world.newest_level() >= LEVEL_NEWEST;
+    schedule.seed % 5 == 1 && has_first_servers && is_newest && !schedule.profile.has_real_disks()
 }
 
 /// Empties the disks of a majority of the voters. The cluster must then wait for an operator, since

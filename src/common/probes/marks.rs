@@ -129,6 +129,8 @@ marks! {
     RENEWAL_IN_LAST_ENTRY = "renewal was in the entry that ended its session",
     /// A majority of the voters lost their disks.
     MAJORITY_LOST = "majority lost its disks",
+    /// Members restored a backup while they restarted and lost their links.
+    RESTORED_UNDER_FAULTS = "backup was restored under faults",
     /// A server refused to start because some of its files were missing.
     DISK_REFUSED = "server refused half a disk",
     /// A server met a second cluster of the same name at a member's address.
