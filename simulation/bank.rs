@@ -42,6 +42,7 @@ impl Expected {
             Bug::ReplacedDiskVotes => Some("former-disk"),
             Bug::ReadersVoteNotCompared => Some("former-leader-of-three"),
             Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
+            Bug::RestoreGrantsAtOnce => Some("restore"),
             Bug::EachRestoreFounds => Some("restore-everywhere"),
             Bug::TicketTermIgnored => Some("late-batch"),
             Bug::EveryCopyAdmitted => Some("repeated-batch"),
@@ -216,6 +217,7 @@ pub const EXPECTED: &[Expected] = expected! {
     CandidateSkipsLargePing, Calm, true, ["scenario"];
     StandsOncePerTerm, Calm, true, ["scenario"];
     ReplacedDiskVotes, Calm, true, ["scenario"];
+    RestoreGrantsAtOnce, Calm, true, ["scenario"];
     EachRestoreFounds, Calm, true, ["scenario"];
     RestoredMinorityFounds, Calm, true, ["scenario"];
     PledgeReplaced, Calm, true, ["scenario"];

@@ -1,7 +1,8 @@
 //! Ends a seed with a restore, during which members restart and links fail.
 //!
 //! Clients ask every member for one lock and for writes all the while. The lock must get at most
-//! one owner, and the members must end as one cluster that has every acknowledged write.
+//! one owner, no write may pass the restore's wait, and the members must end as one cluster that
+//! has every acknowledged write.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -12,7 +13,7 @@ use futures::future::join_all;
 use madsim::rand::random;
 use ringfence_client::LockGuard;
 use ringfence_probes::{hit, marks};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use crate::{
@@ -28,10 +29,13 @@ const STEPS: usize = 6;
 const STEP_MS_MAX: u64 = 8000;
 /// The lock outlasts the run, also if its owner's member is cut off.
 const TTL: Duration = Duration::from_secs(3600);
+/// The restore's wait in some seeds. The others have none, so that clients meet more foundings.
+const WAIT: Duration = Duration::from_secs(20);
 
 /// The results that clients got from the restored members.
 #[derive(Default)]
 struct Acknowledged {
+    first_write: Option<Instant>,
     keys: Vec<String>,
     owners: Vec<LockGuard>,
 }
@@ -45,7 +49,9 @@ pub async fn check(world: &World) -> Result<(), String> {
         until("a backup", || async { backup_file(&client).await.map_err(|error| error.to_string()) }).await
     };
     let backup = world.on_client(CLIENT, save).await?;
-    restore_some(world, &backup)?;
+    let wait = if random::<u64>().is_multiple_of(3) { WAIT } else { Duration::ZERO };
+    restore_some(world, &backup, wait)?;
+    let restored = Instant::now();
     hit(marks::RESTORED_UNDER_FAULTS);
 
     let acknowledged = Arc::new(Mutex::new(Acknowledged::default()));
@@ -61,9 +67,13 @@ pub async fn check(world: &World) -> Result<(), String> {
     worked.into_iter().collect::<Result<(), _>>()?;
     // The guards must be dropped on the client's machine.
     let judge = async move {
-        let Acknowledged { keys, owners } = std::mem::take(&mut *lock(&acknowledged));
+        let Acknowledged { first_write, keys, owners } = std::mem::take(&mut *lock(&acknowledged));
         if owners.len() > 1 {
             return Err(format!("after a restore, a lock has {} owners", owners.len()));
+        }
+        // A leader's clock may run a little fast.
+        if let Some(after) = first_write.map(|at| at - restored).filter(|after| *after < wait.mul_f64(0.98)) {
+            return Err(format!("a restored cluster has accepted a write after {after:?}, and had to wait {wait:?}"));
         }
         whole?;
         find_all(&servers, keys).await
@@ -80,13 +90,13 @@ fn one_of(servers: &[u64]) -> u64 {
 }
 
 /// Restores the backup on at least one server, and leaves the others' disks empty.
-fn restore_some(world: &World, backup: &[u8]) -> Result<(), String> {
+fn restore_some(world: &World, backup: &[u8], wait: Duration) -> Result<(), String> {
     let servers = world.servers();
     let certain = one_of(&servers);
     for &id in &servers {
         if id == certain || !random::<u64>().is_multiple_of(4) {
             info!(server = id, "restores a backup");
-            world.restore(id, backup, 1_000 + random::<u64>() % 1_000_000, &servers)?;
+            world.restore(id, backup, 1_000 + random::<u64>() % 1_000_000, wait, &servers)?;
         } else {
             world.reset(id, Setup::Restored { joins: false });
         }
@@ -159,6 +169,7 @@ async fn use_member(id: u64, acknowledged: Arc<Mutex<Acknowledged>>, stop: Stop)
         let client = client(&[id], DEADLINE)?;
         let key = format!("restored/{id}/{round}");
         if client.kv().put(key.clone(), "x").await.is_ok() {
+            lock(&acknowledged).first_write.get_or_insert_with(Instant::now);
             lock(&acknowledged).keys.push(key);
             let guard = client.lock("restored").ttl(TTL).try_acquire().await;
             lock(&acknowledged).owners.extend(guard);

@@ -275,11 +275,12 @@ spec:
                 if [ -e "$data/restoring" ]; then mv "$data" "$data.cut-off.$(date +%s)"; fi
                 if another_serves; then echo "another member serves, so this one rejoins without a backup"; break; fi
                 if [ ! -e "$backup" ]; then sleep 1; continue; fi
-                ringfenced restore "$backup" --node-id 1 --client-address "$host.$NAMESPACE.svc:7601" --peer-address "$host:7611" && break
+                options=$(cat "$backup.options" 2>/dev/null || true)
+                ringfenced restore "$backup" $options --node-id 1 --client-address "$host.$NAMESPACE.svc:7601" --peer-address "$host:7611" && break
                 mv "$backup" "$backup.refused"
                 echo "waiting for another $backup"
               done
-              rm -f "$backup" "$backup.refused"
+              rm -f "$backup" "$backup.refused" "$backup.options"
           env: *settings
           resources: *resources
           volumeMounts: *volumes

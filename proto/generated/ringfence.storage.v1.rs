@@ -313,6 +313,9 @@ pub struct BackupHeader {
     /// would need a new format: older versions ignore the mark, and still restore all the data.
     #[prost(bool, tag = "11")]
     pub stale: bool,
+    /// The longest TTL that a lock's holder has had since feature level 7. It is no record either.
+    #[prost(uint64, tag = "12")]
+    pub holder_ttl_ms: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1591,7 +1594,7 @@ pub struct ClaimView {
 pub struct Refusal {
     #[prost(
         oneof = "refusal::Refusal",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub refusal: ::core::option::Option<refusal::Refusal>,
 }
@@ -1665,6 +1668,9 @@ pub mod refusal {
         PredecessorMissing(super::PredecessorMissing),
         #[prost(uint64, tag = "32")]
         SessionForeign(u64),
+        /// Level 7. The rest of the wait, in milliseconds.
+        #[prost(uint64, tag = "33")]
+        AfterRestore(u64),
     }
 }
 #[allow(clippy::all)]
@@ -1757,7 +1763,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1805,7 +1811,20 @@ pub mod state_record {
         SingleWrite(super::StateSingleWrite),
         #[prost(message, tag = "17")]
         Author(super::StateAuthor),
+        /// Level 7. Backups have only the TTL, in their header.
+        #[prost(message, tag = "18")]
+        Holders(super::StateHolders),
     }
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateHolders {
+    /// The longest TTL that a lock's holder has had.
+    #[prost(uint64, tag = "1")]
+    pub ttl_ms_max: u64,
+    /// The time by the state's clock from which a restored cluster grants locks.
+    #[prost(uint64, tag = "2")]
+    pub wait_ends_ms: u64,
 }
 /// The author of the following versions. Without a case, it is unknown.
 #[allow(clippy::all)]

@@ -3,20 +3,21 @@
 //!
 //! The old cluster commits nothing more. The lock that was taken before the backup is still held in
 //! the restored cluster. The lock that was taken after the backup is lost: its holder learns of the
-//! loss, and its next owner gets a higher token.
+//! loss, and its next owner gets a higher token, after a wait that outlasts a power cut.
 
 use std::time::Duration;
 
 use ringfence_client::Error;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::steps::{ABOVE, DEADLINE, add_voter, agreed, backup, hold, said, same_state};
-use crate::world::{Setup, World, client};
+use crate::world::{Kept, Setup, World, client, until};
 
 const EARLY_HOLDER: u32 = 1;
 const LATE_HOLDER: u32 = 2;
 const LONG_TTL: Duration = Duration::from_secs(60);
 const SHORT_TTL: Duration = Duration::from_secs(5);
+const WAIT: Duration = Duration::from_secs(20);
 const JUMP: u64 = 1_000;
 
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -30,7 +31,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     // The seed picks the survivor, so that some seeds pick the leader.
     let [first, second, survivor] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);
     world.lose_disk(second);
-    world.restore(first, &file, JUMP, &[first])?;
+    world.restore(first, &file, JUMP, WAIT, &[first])?;
+    let restored = Instant::now();
     world.reconfigure(first, Setup::Restored { joins: true });
     world.boot(first);
     let lost = world.spawn_on_client(LATE_HOLDER, async move { timeout(SHORT_TTL, late.lost()).await.is_ok() });
@@ -42,13 +44,18 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         return Err("a holder still trusts its lock one TTL after its cluster has ended".to_owned());
     }
 
+    world.kill(first, Kept::Nothing);
+    world.boot(first);
     let compare = async move {
         let client = client(&[first], DEADLINE)?;
+        let guard = until("the lock", || async { client.lock("late").try_acquire().await.map_err(said) }).await?;
+        if restored.elapsed() < WAIT {
+            return Err(format!("the restored cluster has granted a lock after {:?}", restored.elapsed()));
+        }
         let taken = client.lock("early").try_acquire().await;
         if !matches!(taken, Err(Error::LockHeld { .. })) {
             return Err(format!("the lock from before the backup has a second owner: {taken:?}"));
         }
-        let guard = client.lock("late").try_acquire().await.map_err(said)?;
         if guard.token() <= old_token {
             return Err(format!("token {} comes after token {old_token} of the old cluster", guard.token()));
         }

@@ -104,7 +104,7 @@ async fn expect_waiting(world: &World, servers: &[u64]) -> Result<(), String> {
 
 async fn with_different_backup(world: &World, order: [u64; 3], older: &[u8]) -> Result<(), String> {
     let [first, second, odd] = order;
-    world.restore(odd, older, 1_000, &order)?;
+    world.restore(odd, older, 1_000, Duration::ZERO, &order)?;
     world.boot(first);
     world.boot(second);
     voters(world, first, 2).await?;
@@ -127,7 +127,7 @@ fn restore_all(world: &World, file: &[u8]) -> Result<[u64; 3], String> {
     let mut order = [1, 2, 3];
     order.sort_by_cached_key(|_| random::<u64>());
     for id in order {
-        world.restore(id, file, 1_000 + random::<u64>() % 1_000_000, &order)?;
+        world.restore(id, file, 1_000 + random::<u64>() % 1_000_000, Duration::ZERO, &order)?;
     }
     Ok(order)
 }

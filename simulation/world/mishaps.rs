@@ -71,8 +71,8 @@ impl World {
     }
 
     /// Ends a server's process, and restores a backup onto a new disk, as `ringfenced restore`
-    /// does. The new cluster has another name, and these members.
-    pub fn restore(&self, id: u64, backup: &[u8], jump: u64, members: &[u64]) -> Result<(), String> {
+    /// does. The new cluster has another name, and these members. It grants no locks for `wait`.
+    pub fn restore(&self, id: u64, backup: &[u8], jump: u64, wait: Duration, members: &[u64]) -> Result<(), String> {
         self.recorder().break_assumptions();
         self.reset(id, Setup::Restored { joins: false });
         let (header, saved) = ringfence_codec::backup::read(backup).map_err(|error| error.to_string())?;
@@ -80,6 +80,7 @@ impl World {
         let mut state = saved.restored_from_backup(jump).map_err(|error| error.to_string())?;
         let raise = Command::RaiseLevel { level: self.newest_level() };
         state.apply(&Entry { requests: vec![raise.into()], ..Entry::default() });
+        state.await_unknown_holders(header.holder_ttl_ms, wait.as_millis() as u64);
         drop(effects::take());
         let others: Vec<_> = members.iter().filter(|other| **other != id).map(|other| member(*other)).collect();
         let cluster = Settings::cluster_id_of(RESTORED);

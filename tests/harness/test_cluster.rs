@@ -250,10 +250,11 @@ impl TestCluster {
         poll(words, async || self.node(id).log_tail(1000), |log| log.contains(words)).await
     }
 
-    /// Restores a backup into a prepared node, without starting it. Panics if the restore fails.
+    /// Restores a backup into a prepared node, without starting it. The new cluster grants locks at
+    /// once. Panics if the restore fails.
     pub async fn restore(&self, id: u64, backup: impl AsRef<Path>) {
         let [backup, config] = [backup.as_ref(), self.node(id).config()].map(|path| path.to_str().unwrap());
-        let (code, said) = binaries::run_server(&["restore", backup, "--config", config]).await;
+        let (code, said) = binaries::run_server(&["restore", backup, "--config", config, "--lock-wait=0"]).await;
         assert_eq!(code, Some(0), "{said}");
     }
 }

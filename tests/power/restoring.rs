@@ -35,6 +35,7 @@ use crate::{
 
 const BACKUP: &[u8] = include_bytes!("../data/released/628441e/cluster.backup");
 const REVISION_JUMP: u64 = 1_000_000;
+const LOCK_WAIT: std::time::Duration = std::time::Duration::from_secs(90);
 
 /// The state of the data directory when the restore began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +134,7 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
         founder,
         others: Vec::new(),
         revision_jump: Some(REVISION_JUMP),
+        lock_wait: Some(LOCK_WAIT),
         skips_missing: false,
         closes: false,
     };
@@ -233,8 +235,12 @@ async fn inspect(open: &mut OpenDisk) -> Result<Found> {
         state.read(&Stats).map(|stats| stats.hash).map_err(|refusal| anyhow!("{refusal}"))
     };
     let (_, state) = open.snapshots.read(&file)?;
-    let mut expected = backup::read(BACKUP)?.1.restored_from_backup(REVISION_JUMP).context("the jump")?;
+    let saved = backup::read(BACKUP)?.1;
+    let holder_ttl_ms = saved.holder_ttl_ms();
+    let mut expected = saved.restored_from_backup(REVISION_JUMP).context("the jump")?;
     expected.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
+    expected.await_unknown_holders(holder_ttl_ms, LOCK_WAIT.as_millis() as u64);
+    expected.await_unknown_holders(holder_ttl_ms, LOCK_WAIT.as_millis() as u64);
     ensure!(hash(&state)? == hash(&expected)?, "the state isn't that of the backup");
     Ok(Found::All)
 }

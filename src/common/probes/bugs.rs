@@ -305,6 +305,8 @@ bank! {
     StandsOncePerTerm = "stands-once-per-term",
     /// A member's former disk votes again, although another disk has replaced it.
     ReplacedDiskVotes = "replaced-disk-votes",
+    /// A restored cluster grants locks without waiting out those that its backup lacks.
+    RestoreGrantsAtOnce = "restore-grants-at-once",
     /// Each restored member serves as a cluster of its own, without asking the other members.
     EachRestoreFounds = "each-restore-founds",
     /// A restored member founds the cluster without the pledges of a majority.

@@ -46,6 +46,7 @@ pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> 
         sessions: stats.sessions,
         queues: stats.queues,
         stale: origin.stale,
+        holder_ttl_ms: state.recorded_holder_ttl_ms(),
     };
     let mut frames = FrameWriter::new(Vec::new(), MAGIC)?;
     frames.write(&header.encode_to_vec())?;

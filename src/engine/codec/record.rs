@@ -1,7 +1,7 @@
 //! Encodes and decodes the records of a snapshot.
 
 use ringfence_core::{
-    KeyVersion, SessionId,
+    Holders, KeyVersion, SessionId,
     snapshot::{Claim, Header, Permits, Record, Remembered, Session, SingleWrite, Trailer},
 };
 use ringfence_proto::storage as pb;
@@ -87,6 +87,9 @@ pub fn record_to(record: Record) -> pb::StateRecord {
         Record::Node(key, node) => Message::Node(tree::record_to(key, &node)),
         Record::End(key, end_ms) => Message::End(pb::StateEnd { key, end_ms }),
         Record::Instance(instance) => Message::Instance(instance),
+        Record::Holders(Holders { ttl_ms_max, wait_ends_ms }) => {
+            Message::Holders(pb::StateHolders { ttl_ms_max, wait_ends_ms })
+        }
         Record::Trailer(trailer) => Message::Trailer(pb::StateTrailer { records: trailer.records }),
     };
     pb::StateRecord { record: Some(record) }
@@ -167,6 +170,9 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
         Message::Node(node) => Record::Node(own(&node.key), tree::record_from(node)?),
         Message::End(end) => Record::End(own(&end.key), end.end_ms),
         Message::Instance(instance) => Record::Instance(instance),
+        Message::Holders(pb::StateHolders { ttl_ms_max, wait_ends_ms }) => {
+            Record::Holders(Holders { ttl_ms_max, wait_ends_ms })
+        }
         Message::Trailer(trailer) => Record::Trailer(Trailer { records: trailer.records }),
     })
 }

@@ -39,11 +39,13 @@ pub enum AlarmKind {
     ClockSkew,
     /// Strangers on the network can use this member, and its operator hasn't chosen that.
     Open,
+    /// The cluster was restored, and waits out the locks that its backup lacks.
+    Restored,
 }
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Quarantined,
         Self::Differs,
         Self::NothingCommits,
@@ -54,6 +56,7 @@ impl AlarmKind {
         Self::Repaired,
         Self::ClockSkew,
         Self::Open,
+        Self::Restored,
     ];
 
     /// The name in statuses, logs and metrics.
@@ -69,6 +72,7 @@ impl AlarmKind {
             Self::Repaired => "repaired",
             Self::ClockSkew => "clock_skew",
             Self::Open => "open",
+            Self::Restored => "restored",
         }
     }
 }

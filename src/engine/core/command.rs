@@ -310,6 +310,11 @@ impl Txn {
         })
     }
 
+    /// Whether the transaction begins with [`Compare::lock_upkeep`].
+    pub fn is_lock_upkeep(&self) -> bool {
+        matches!(self.compare.first(), Some(Compare { target: Target::Clock(u64::MAX), .. }))
+    }
+
     /// If the transaction only deletes one key, which may be a claim, returns that key. etcd's
     /// clients release locks that way.
     pub fn released_key(&self) -> Option<&Bytes> {
@@ -341,6 +346,18 @@ impl Compare {
     /// Creates a comparison for one key or queue.
     pub fn new(key: Bytes, relation: Relation, target: Target) -> Self {
         Self { span: Span::Key(key), relation, target, value_required: false }
+    }
+
+    /// Marks a transaction that only renews or releases locks which are stored as keys, as Redis'
+    /// are. The mark must be its first comparison, and its caller must be allowed to read `key`.
+    ///
+    /// An unlock can leave a message or a small key behind. So a marked transaction may pass the
+    /// quotas, the state's bound and a restore's wait, and it shares the lane of the claims.
+    ///
+    /// The comparison always holds, so it reaches a leader of any version. No client can send a
+    /// comparison with the clock.
+    pub fn lock_upkeep(key: Bytes) -> Self {
+        Self::new(key, Relation::Less, Target::Clock(u64::MAX))
     }
 }
 

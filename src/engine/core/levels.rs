@@ -12,6 +12,7 @@
 //! - Level 5 adds the calls of a claim, and wide transactions.
 //! - Level 6 lets users and roles change without harm to others, bounds the kept replies,
 //!   recognises the retries of writes without a session, and records authors and jobs' outcomes.
+//! - Level 7 records the longest TTL of a holder, and lets a restored cluster wait it out.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -22,7 +23,7 @@ use crate::tree::acl::Identity;
 use crate::tree::command::{Lifetime, Tree, TreeOp};
 
 /// The newest level that this version understands.
-pub const LEVEL_NEWEST: u32 = 6;
+pub const LEVEL_NEWEST: u32 = 7;
 
 /// The level that adds nested transactions, claims created by a put, attached sessions, users and
 /// roles.
@@ -65,6 +66,9 @@ pub const LEVEL_AUTHORS: u32 = 6;
 /// The level at which a release or a close may carry a [job's outcome](crate::JobOutcome).
 pub const LEVEL_OUTCOMES: u32 = 6;
 
+/// The level that adds the record of [holders](crate::Holders).
+pub const LEVEL_HOLDERS: u32 = 7;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -74,7 +78,8 @@ pub const fn file_format(level: u32) -> u32 {
         LEVEL_TREE => 2,
         LEVEL_INSTANCE => 3,
         LEVEL_CALLS => 4,
-        LEVEL_ACCESS.. => 5,
+        LEVEL_ACCESS => 5,
+        LEVEL_HOLDERS.. => 6,
     }
 }
 

@@ -93,6 +93,7 @@ pub use keyspace::version::KeyVersion;
 pub use outcome::*;
 pub use reads::inspect;
 pub use refusal::Refusal;
+pub use sessions::holders::{Holders, KEY_HOLDER_TTL_MS_MAX};
 pub use snapshot::backup;
 pub use snapshot::export::KeysByRevision;
 pub use state::State;

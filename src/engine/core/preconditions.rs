@@ -25,7 +25,7 @@ impl State {
         if request.connection != 0 || self.sessions.attached > 0 {
             self.admit_connection(request)?;
         }
-        Ok(())
+        self.admit_after_restore(&request.command)
     }
 
     /// Checks that an attached session's writes arrive in order, over the connection that the

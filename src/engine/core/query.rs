@@ -329,7 +329,7 @@ pub struct StatsAnswer {
     pub compacted: Revision,
     /// The state's clock in milliseconds.
     pub clock_ms: u64,
-    /// The earliest time at which a session or key expires, if any does.
+    /// The earliest time at which a session or key expires or a restore's wait ends, if any does.
     pub next_deadline_ms: Option<u64>,
     /// The number of keys with an expiry time.
     pub ends: u64,

@@ -50,6 +50,16 @@ pub enum Refusal {
         /// The rules' current revision.
         rules: u64,
     },
+    /// The cluster was restored, and the request could take a lock that an unknown holder has.
+    #[error(
+        "the cluster was restored, and accepts no new locks or values for another {} s, because locks that its backup \
+         lacks may still be held; nothing was done",
+        .left_ms.div_ceil(1000)
+    )]
+    AfterRestore {
+        /// The rest of the wait.
+        left_ms: u64,
+    },
     /// No such user.
     #[error("there is no user {0}")]
     UserUnknown(String),

@@ -15,6 +15,7 @@ use crate::keyspace::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use crate::refusal::Refusal;
 use crate::sessions::Sessions;
 use crate::sessions::ends::Ends;
+use crate::sessions::holders::Holders;
 use crate::sessions::single_writes::SingleWrites;
 use crate::tree::records::Records;
 
@@ -37,6 +38,7 @@ pub struct State {
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
     pub(crate) single_writes: SingleWrites,
+    pub(crate) holders: Holders,
     pub(crate) queues: Queues,
     pub(crate) rules: Rules,
     pub(crate) ends: Ends,
@@ -68,6 +70,7 @@ impl State {
             keyspace,
             sessions,
             single_writes,
+            holders,
             queues,
             rules,
             ends,
@@ -82,6 +85,7 @@ impl State {
             ("compacted revisions", keyspace.compacted == other.keyspace.compacted),
             ("sessions", *sessions == other.sessions),
             ("writes without a session", *single_writes == other.single_writes),
+            ("records of holders", *holders == other.holders),
             ("queues", *queues == other.queues),
             ("access rules", *rules == other.rules),
             ("expiry times", *ends == other.ends),

@@ -15,6 +15,7 @@ use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
 use crate::levels::LEVEL_AUTHORS;
 use crate::outcome::{EndedBy, Event, Grant, Outcome, Tenure};
+use crate::sessions::holders::key_holder_ttl_ms;
 use crate::state::State;
 
 /// The context for applying one entry: the state, and the entry's effects so far.
@@ -77,6 +78,7 @@ impl<'a> Step<'a> {
         if after_ms.is_none() && self.state.ends.len() == 0 {
             return;
         }
+        self.note_holder(after_ms.map_or(0, key_holder_ttl_ms));
         let end_ms = after_ms.map(|after_ms| self.state.clock_ms.saturating_add(after_ms));
         if self.state.ends.set(key, end_ms) != end_ms {
             self.digest.tag(tag::END).bytes(key).number(end_ms.unwrap_or(0));
@@ -123,6 +125,8 @@ impl<'a> Step<'a> {
             if let Some(session) = written.session.and_then(|id| self.state.sessions.get_mut(id)) {
                 // Copy the key: a slice of a message would keep the whole message in memory.
                 session.keys.insert(Bytes::copy_from_slice(written.key), token);
+                let ttl_ms = session.holder_ttl_ms(written.claim);
+                self.note_holder(ttl_ms);
             }
         }
     }

@@ -228,8 +228,8 @@ impl Replica {
         self.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&self.level())
     }
 
-    /// Whether the cluster was restored, and still waits for its instance id. Any other cluster gets
-    /// its id with that id's level.
+    /// Whether the cluster was restored, and still waits for its instance id. Any other cluster
+    /// gets its id with that id's level.
     pub fn is_newly_restored(&self) -> bool {
         self.level() >= LEVEL_INSTANCE && self.instance() == 0
     }

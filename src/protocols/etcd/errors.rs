@@ -139,6 +139,7 @@ pub fn refused(refusal: Refusal) -> Status {
         Refusal::LevelTooLow { .. } => NOT_CAPABLE.into(),
         Refusal::SessionForeign(_) => FORBIDDEN.into(),
         Refusal::RulesChanged { .. } => AUTH_CHANGED.into(),
+        Refusal::AfterRestore { .. } => own(Code::Unavailable, refusal),
         Refusal::InvalidKey(_) | Refusal::InvalidName(_) | Refusal::InvalidRange(_) | Refusal::InvalidArgument(_) => {
             own(Code::InvalidArgument, refusal)
         }

@@ -12,7 +12,7 @@ use std::{collections::HashMap, time::Duration};
 
 use ringfence_core::Refusal;
 use ringfence_proto::ERROR_DOMAIN;
-use ringfence_service::{ServiceError, proposer::WriteError, reader::ReadError};
+use ringfence_service::{RETRY_AFTER_RESTORE_MS, ServiceError, proposer::WriteError, reader::ReadError};
 use tonic::{Code, Status, metadata::MetadataValue};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -99,6 +99,7 @@ pub fn refused(refusal: Refusal) -> Status {
         Refusal::PermitsMismatch { expected, actual } => fault.with("limit", expected).with("actual", actual),
         Refusal::SequenceTooOld { oldest, .. } => fault.with("oldest", oldest),
         Refusal::ReplyNotKept { revision, succeeded } => fault.with("revision", revision).with("succeeded", succeeded),
+        Refusal::AfterRestore { left_ms } => fault.with("retry_after_ms", left_ms.min(RETRY_AFTER_RESTORE_MS)),
         _ => fault,
     }
     .status()
@@ -142,6 +143,8 @@ fn kind(refusal: &Refusal) -> (Code, &'static str) {
         Refusal::ReplyNotKept { .. } => (Code::FailedPrecondition, "REPLY_NOT_KEPT"),
         Refusal::LevelTooLow { .. } => (Code::FailedPrecondition, "LEVEL_TOO_LOW"),
         Refusal::RulesChanged { .. } => (Code::Unavailable, "RULES_CHANGED"),
+        // Clients retry only for the reasons that they know, and this one blames no member.
+        Refusal::AfterRestore { .. } => (Code::ResourceExhausted, "OVERLOADED"),
         Refusal::UserUnknown(_) => (Code::NotFound, "USER_UNKNOWN"),
         Refusal::RoleUnknown(_) => (Code::NotFound, "ROLE_UNKNOWN"),
         Refusal::LocksOut => (Code::FailedPrecondition, "LOCKS_OUT"),

@@ -125,6 +125,7 @@ fn kind(refusal: &Refusal) -> (StatusCode, &'static str) {
         Refusal::ReplyNotKept { .. } => (Code::CONFLICT, "REPLY_NOT_KEPT"),
         Refusal::LevelTooLow { .. } => (Code::CONFLICT, "LEVEL_TOO_LOW"),
         Refusal::RulesChanged { .. } => (Code::SERVICE_UNAVAILABLE, "RULES_CHANGED"),
+        Refusal::AfterRestore { .. } => (Code::TOO_MANY_REQUESTS, "OVERLOADED"),
         Refusal::UserUnknown(_) => (Code::NOT_FOUND, "USER_UNKNOWN"),
         Refusal::RoleUnknown(_) => (Code::NOT_FOUND, "ROLE_UNKNOWN"),
         Refusal::LocksOut => (Code::CONFLICT, "LOCKS_OUT"),

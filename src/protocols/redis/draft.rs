@@ -7,7 +7,6 @@ use ringfence_core::{
 use ringfence_service::{
     Meter, Patience,
     authorization::{Guarded, Need},
-    lock_writes,
 };
 
 use crate::{
@@ -67,7 +66,7 @@ impl Draft {
     /// comparisons.
     pub fn transaction(&self, ticket: Option<Compare>) -> Txn {
         let mut compare = Vec::with_capacity(2 * self.seen.keys.len() + 2);
-        compare.extend(self.changed.first().filter(|_| !self.has(Kind::Write)).cloned().map(lock_writes::mark));
+        compare.extend(self.changed.first().filter(|_| !self.has(Kind::Write)).cloned().map(Compare::lock_upkeep));
         compare.extend(ticket);
         let channels = self.ops.len() - self.changed.len();
         let is_wide = !self.seen.keys.is_empty() && self.seen.keys.len() + channels > KEYS_NARROW_MAX;

@@ -68,7 +68,7 @@ impl From<ServiceError> for Failure {
             ServiceError::Write(WriteError::StateFull { .. }) | ServiceError::Full { .. } => {
                 Error::new(format!("OOM {error}"))
             }
-            ServiceError::Refused(Refusal::LevelTooLow { .. })
+            ServiceError::Refused(Refusal::LevelTooLow { .. } | Refusal::AfterRestore { .. })
             | ServiceError::Write(_)
             | ServiceError::Read(_)
             | ServiceError::Apart(_) => loading(&error),

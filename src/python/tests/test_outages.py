@@ -142,7 +142,7 @@ def test_holders_keep_the_locks_that_a_restore_keeps(lone, pool, start, tmp_path
         lone.control("kill", "1")
         settings = f"--cluster restored --node-id 1 --client-listen {address} --peer-listen {peer}"
         settings = [*settings.split(), "--data-dir", tmp_path / "restored"]
-        succeeds(start(BINARIES / "ringfenced", "restore", backup, *settings))
+        succeeds(start(BINARIES / "ringfenced", "restore", backup, "--lock-wait=2s", *settings))
         server = start(BINARIES / "ringfenced", *settings)
         with pytest.raises(ringfence.LockLostError):
             later.sleep()

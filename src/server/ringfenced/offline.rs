@@ -43,6 +43,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         },
         others: settings.members.iter().filter(|member| member.id != settings.node.id).cloned().collect(),
         revision_jump: matches.get_one("revision-jump").copied(),
+        lock_wait: matches.get_one("lock-wait").copied(),
         skips_missing: matches.get_flag("skip-missing"),
         closes: settings.exposure().clients.is_some(),
     };
@@ -132,6 +133,7 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "learners": founding.others.iter().map(|member| member.id).collect::<Vec<_>>(),
         "keys": restored.keys,
         "sessions": restored.sessions,
+        "lock_wait_ms": restored.lock_wait.as_millis(),
         "closed": restored.was_closed,
         "backup_cluster": restored.backup.cluster_name,
         "backup_cluster_id": format!("{:016x}", restored.backup.cluster),
@@ -175,12 +177,14 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         "{directory} is the data directory of node {} of the new cluster {:?} ({:016x})\n\
          from {from}\n\
          revision {revision}, {} above the backup's: every token from now on is greater than that; {keys} keys, {sessions} sessions\n\
+         once it serves, new locks and values wait for {lock_wait}, because locks that the backup lacks may still be held\n\
          next: {next}",
         founding.founder.id,
         founding.cluster_name,
         founding.cluster,
         revision - backup.revision,
         directory = directory.display(),
+        lock_wait = humantime::format_duration(restored.lock_wait),
     );
     if !without_password.is_empty() {
         lines.push_str(&format!(

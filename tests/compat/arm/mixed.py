@@ -73,7 +73,7 @@ def restore(backup: Path, programs: Path, cleanups: ExitStack) -> Members:
     directory.mkdir()
     restored = Members(directory, 1, cleanups, str(programs / "ringfenced"))
     program, *flags = (word for word in restored.command(0) if word != "--stop-with-stdin")
-    output(program, "restore", backup, *flags, env=restored.environment)
+    output(program, "restore", backup, "--lock-wait=0", *flags, env=restored.environment)
     restored.start()
     return restored
 

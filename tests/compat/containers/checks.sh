@@ -45,9 +45,10 @@ eventually() {
 }
 
 ttl=20s
-# A trial with an outage calls this before it starts the witness.
+# A trial with an outage calls this before it starts the witness. A restore waits for as long, and
+# would ask the operator above five minutes.
 # shellcheck disable=SC2034
-use_long_ttl() { ttl=20m; }
+use_long_ttl() { ttl=5m; }
 
 failures() { witness_log | grep -c ^failed || true; }
 

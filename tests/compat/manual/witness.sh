@@ -16,7 +16,7 @@ fail() {
 prints() { [[ $("${@:2}" 2>&1 || true) =~ $1 ]]; }
 
 eventually() {
-    local deadline=$((SECONDS + 120))
+    local deadline=$((SECONDS + ${patience:-120}))
     until "$@"; do
         ((SECONDS < deadline)) || fail "waited in vain for: $*"
         sleep 0.5
@@ -59,9 +59,9 @@ start_witness() {
     ringfence user add client --role app --password-file web.password
     ringfence login client --password-file web.password --out client.token
     client_endpoints=$RINGFENCE_ENDPOINTS
-    # Across an outage, the TTL must outlast a slow machine.
+    # Across an outage, the TTL must outlast a slow machine. A restore then waits for as long.
     local ttl=60s
-    if [[ $outage == announced ]]; then ttl=600s; fi
+    if [[ $outage == announced ]]; then ttl=150s; fi
     as_client lock run app/witness --ttl $ttl -- \
         sh -c 'printenv RINGFENCE_TOKEN >witness.token; exec sleep 600' &
     holder=$!
@@ -96,11 +96,14 @@ has_all_voters() {
 
 has_no_alarm() { metrics "$1" >figures && ! grep '^ringfence_alarm.* 1$' figures; }
 
+grants_locks() { metrics "${hosts[0]}" >figures && grep -q '^ringfence_alarm{kind="restored"} 0$' figures; }
+
 check_client() {
     touch done-writing
     if [[ $outage == forbidden ]]; then wait "$writer"; fi
     kill -0 "$holder" || fail "the client lost its lock"
     client_endpoints=$RINGFENCE_ENDPOINTS
+    patience=300 eventually grants_locks
     write_under_lock app/probe
     # A scenario that restores lists the writes before its backup.
     [[ -e must-survive ]] || cp acknowledged must-survive

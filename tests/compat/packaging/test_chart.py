@@ -396,6 +396,8 @@ class Recipes(Case):
         path = f"/backups/ringfence.prod/{backup.name}"
         copy = self.directory / "copy"
         upload = "cd /var/lib/ringfence && cat >upload && mv upload restore.backup"
+        options = "echo --lock-wait 0 >/var/lib/ringfence/restore.backup.options"
+        run(*self.node.shells[0], "sh", "-c", options)
         # The first upload is cut short.
         for read, result in (("head -c 100", "waiting for another"), ("cat", "is ready on")):
             run("sh", "-c", f'"$@" >{copy}', "sh", *reader, *read.split(), path)

@@ -134,8 +134,10 @@ async fn a_snapshot_from_etcd_can_be_restored() {
     let file = Path::new(golden).display().to_string();
     // Restore from a pipe. A pipe can't seek, so the restore can't read the snapshot's pages in key
     // order.
-    let script =
-        format!("cat {file} | {} restore - --config {config}", ringfence_harness::binaries::server().display());
+    let script = format!(
+        "cat {file} | {} restore - --lock-wait=0 --config {config}",
+        ringfence_harness::binaries::server().display()
+    );
     let done = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();
     let said = String::from_utf8(done.stdout).unwrap();
     assert!(said.contains("from etcd, revision 70") && said.contains("2 users need a new password"), "{said}");

@@ -38,7 +38,7 @@ fn place() -> (TempDir, PathBuf) {
 async fn restored(file: &Path) -> (TestCluster, Value) {
     let cluster = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = path(cluster.node(1).config()).to_owned();
-    let output = ringfenced(&["restore", path(file), "--config", &config, "--json"]).await;
+    let output = ringfenced(&["restore", path(file), "--config", &config, "--json", "--lock-wait=0"]).await;
     assert!(output.status.success(), "{output:?}");
     (cluster, serde_json::from_slice(&output.stdout).unwrap())
 }

@@ -91,6 +91,8 @@ async fn only_the_first_pod_restores_and_only_once() {
     let volume = tempfile::tempdir().unwrap();
     let (data, backup) = (volume.path().join("data"), volume.path().join("restore.backup"));
     fs::copy(file("../tests/data/released/628441e/cluster.backup"), &backup).unwrap();
+    // This backup's locks have a TTL of a day.
+    fs::write(volume.path().join("restore.backup.options"), "--lock-wait 10m\n").unwrap();
     for (pod, restore) in [("ringfence-0", "false"), ("ringfence-1", "true")] {
         run_in_pod(1, pod, &data, restore).await;
         assert!(!data.exists());

@@ -31,7 +31,11 @@ fn new_cluster() -> TestCluster {
 
 async fn restore(cluster: &TestCluster, backup: &str, input: Stdio) -> Output {
     let mut command = Command::new(binaries::server());
-    command.args(["restore", backup, "--config"]).arg(cluster.node(1).config()).stdin(input).kill_on_drop(true);
+    command
+        .args(["restore", backup, "--lock-wait=0", "--config"])
+        .arg(cluster.node(1).config())
+        .stdin(input)
+        .kill_on_drop(true);
     // These files don't exist until the server is started, so a restore must not need them.
     command.args(["--client-tls-cert", "/nowhere/cert", "--client-tls-key", "/nowhere/key"]);
     within("the restore to end", command.output()).await.unwrap()

@@ -19,6 +19,7 @@ mod monitoring;
 mod released;
 mod rescue;
 mod resizing;
+mod restore_wait;
 mod restored_members;
 mod rolling;
 mod startup;

@@ -18,7 +18,10 @@ use ringfence_zookeeper_wire::flags::PERSISTENT;
 use crate::common::{BACKUP, add_learner_request, path, save_as_etcdctl};
 
 async fn restore(cluster: &TestCluster, source: &str, more: &[&str]) -> (Option<i32>, String) {
-    binaries::run_server(&[&["restore", source, "--config", path(cluster.node(1).config())], more].concat()).await
+    binaries::run_server(
+        &[&["restore", source, "--lock-wait=0", "--config", path(cluster.node(1).config())], more].concat(),
+    )
+    .await
 }
 
 /// Restores and starts a cluster of one member.

@@ -251,11 +251,12 @@ impl Query for Stats {
     fn answer(&self, state: &State) -> Result<StatsAnswer, Refusal> {
         let session_ms = state.sessions.next_deadline().map(|(deadline_ms, _)| deadline_ms);
         let key_ms = state.ends.first().map(|(end_ms, _)| *end_ms);
+        let wait_ms = (state.restore_wait_ms() > 0).then_some(state.holders.wait_ends_ms);
         Ok(StatsAnswer {
             revision: state.keyspace.revision,
             compacted: state.keyspace.compacted,
             clock_ms: state.clock_ms,
-            next_deadline_ms: session_ms.into_iter().chain(key_ms).min(),
+            next_deadline_ms: session_ms.into_iter().chain(key_ms).chain(wait_ms).min(),
             ends: state.ends.len() as u64,
             ttl_min_ms: state.sessions.ttl_ms_min(),
             keys: state.keyspace.len() as u64,

@@ -12,8 +12,10 @@ pub(crate) mod bound_keys;
 pub(crate) mod ends;
 pub(crate) mod expiry;
 pub(crate) mod first_reply;
+pub(crate) mod holders;
 mod kept;
 pub(crate) mod lifecycle;
+mod restore_wait;
 pub(crate) mod retry;
 pub(crate) mod single_writes;
 

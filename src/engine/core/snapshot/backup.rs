@@ -16,6 +16,8 @@
 //!   ZooKeeper lock or election.
 //! - *Other sessions get their full TTL again*, since clients couldn't renew sessions while the
 //!   cluster was down. An expired session stays expired.
+//!
+//! The caller then raises the level, and calls [`State::await_unknown_holders`].
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

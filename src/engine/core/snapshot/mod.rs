@@ -12,7 +12,7 @@
 //!    followed by its calls.
 //! 6. The roles, the users, their old passwords and the revocations, sorted by name. Then the nodes
 //!    and the expiry times, sorted by key.
-//! 7. The instance id, then one [`Trailer`].
+//! 7. The instance id, the record of [`Holders`], then one [`Trailer`].
 //!
 //! Indexes, owners and counters are derived from these records. Records are plain values that the
 //! server encodes, so this crate depends on no file format. The server encodes one record at a
@@ -37,9 +37,10 @@ use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
 use crate::command::{Mode, Revision, SessionId, SessionKind, Token, WriteId};
 use crate::keyspace::version::KeyVersion;
-use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_SINGLE_WRITES};
+use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_SINGLE_WRITES};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
+use crate::sessions::holders::Holders;
 use crate::state::State;
 use crate::tree::records::NodeRecord;
 use crate::{claims::queues, sessions};
@@ -83,6 +84,8 @@ pub enum Record {
     End(Bytes, u64),
     /// The cluster's instance id, if it has one.
     Instance(u64),
+    /// The record of holders, unless it is empty. A backup has only the TTL, in its file's header.
+    Holders(Holders),
     /// The last record. If it is missing, the snapshot was truncated.
     Trailer(Trailer),
 }
@@ -264,11 +267,13 @@ impl State {
         let users = users.chain(old.chain(revocations).filter(move |_| level >= LEVEL_ACCESS));
         let nodes = self.nodes.iter().map(|(key, node)| Record::Node(key.clone(), node.record.clone()));
         let ends = self.ends.iter().map(|(key, end_ms)| Record::End(key.clone(), end_ms));
+        let holders = Some(self.holders).filter(|holders| level >= LEVEL_HOLDERS && *holders != Holders::default());
         let mut records = 0;
         let counted = std::iter::once(Ok(header))
             .chain(versions)
             .chain(sessions.chain(permits).chain(claims).chain(roles).chain(users).chain(nodes).chain(ends).map(Ok))
             .chain((instance != 0).then_some(Ok(Record::Instance(instance))))
+            .chain(holders.map(Record::Holders).map(Ok))
             .map(Some);
         // Build the trailer last, once all other records have been counted.
         Box::new(counted.chain(std::iter::once(None)).map(move |record| match record {

@@ -16,7 +16,7 @@ use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::span::below;
 use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
+use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
 use crate::limits;
 use crate::sessions;
 use crate::sessions::first_reply::FirstReply;
@@ -89,7 +89,8 @@ impl Restoring {
             Record::Node(..) => 7,
             Record::End(..) => 8,
             Record::Instance(_) => 9,
-            Record::Trailer(_) => 10,
+            Record::Holders(_) => 10,
+            Record::Trailer(_) => 11,
         };
         if (kind == 0) != (self.records == 0) || kind < self.kind {
             return Err(format!("record {} is out of order", self.records));
@@ -130,6 +131,11 @@ impl Restoring {
                 Ok(())
             }
             Record::Instance(_) => Err("the instance id is there twice, or below its level".to_owned()),
+            Record::Holders(holders) if self.state.level >= LEVEL_HOLDERS => {
+                self.state.holders = holders;
+                Ok(())
+            }
+            Record::Holders(_) => Err("the record of holders is below its level".to_owned()),
             Record::Trailer(_) => Ok(()),
         }
     }

@@ -29,7 +29,6 @@ use ringfence_replica::{Observer, Replica, Stopping, blocking};
 use tokio::time::{Instant, sleep};
 
 use super::authorization::{Need, Principal, everything};
-use crate::proposer::queueing::lock_writes;
 
 /// The interval between checks for changed rules.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -38,7 +37,7 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
-/// [Unlocks](lock_writes) may double a full quota, and add this amount.
+/// [Unlocks](ringfence_core::Compare::lock_upkeep) may double a full quota, and add this amount.
 const UPKEEP_RESERVE: Amount = Amount { keys: 1024, bytes: 1 << 20 };
 
 /// A number of keys, and the bytes of their names, values and ACLs. It can also be the difference
@@ -312,7 +311,8 @@ impl Usage {
         if at_most == Amount::default() || principal.has(replica, &Need::Write(everything())) {
             return None;
         }
-        let is_upkeep = entry.iter().all(|request| lock_writes::is_marked(&request.command));
+        let is_upkeep =
+            entry.iter().all(|request| matches!(&request.command, Command::Txn(txn) if txn.is_lock_upkeep()));
         let (has, ceiling) = self.0.lock().sections.as_mut().map(|sections| {
             let has = sections.sum(replica, principal);
             (has, sections.ceiling(principal.name(), has, most, is_upkeep))

@@ -25,6 +25,9 @@ const ATTEMPTS_MAX: usize = 16;
 /// How long a busy member may need after a pause to accept and read all waiting connections.
 const AFTER_PAUSE: Duration = Duration::from_secs(1);
 
+/// The pause between two attempts of a write that a restored cluster has refused for now.
+pub const RETRY_AFTER_RESTORE_MS: u64 = 1000;
+
 /// The result of [`Service::write_in_order`].
 #[derive(Debug)]
 pub struct InOrder {
@@ -179,7 +182,7 @@ impl Service {
     /// every revision that a reply about ZooKeeper nodes reports.
     ///
     /// ZooKeeper has no error for "try again later", so this call waits while the caller is over
-    /// its rate limit or the queue is full.
+    /// its rate limit, the queue is full, or a restored cluster waits.
     ///
     /// # Errors
     /// After an error the connection can't continue. Any prefix of the commands may have been
@@ -208,7 +211,14 @@ impl Service {
                     request.id = Some(RequestId { sequence, ..first });
                 }
                 match self.execute(rest, Scope::Prefix, &mut tries).await {
-                    Ok(replies) => done.extend(replies)?,
+                    Ok(mut replies) => {
+                        let waits = replies.iter().position(|reply| matches!(reply, Err(Refusal::AfterRestore { .. })));
+                        replies.truncate(waits.unwrap_or(replies.len()));
+                        done.extend(replies)?;
+                        if waits.is_some() {
+                            sleep(Duration::from_millis(RETRY_AFTER_RESTORE_MS)).await;
+                        }
+                    }
                     Err(ServiceError::Write(WriteError::Overloaded { retry_after_ms })) => {
                         sleep(Duration::from_millis(retry_after_ms)).await;
                     }

@@ -6,8 +6,11 @@ use std::{
     time::SystemTime,
 };
 
-use ringfence_consensus::{Member, Membership};
-use ringfence_core::query::{Memory, Stats};
+use ringfence_consensus::{Alarm, AlarmKind, Member, Membership};
+use ringfence_core::{
+    State,
+    query::{Memory, Stats},
+};
 use ringfence_metrics::{CERTIFICATES, Port};
 use ringfence_proto::v1;
 use ringfence_replica::Replica;
@@ -59,7 +62,9 @@ impl Account {
         let own = known.into_iter().find(|member| member.id == status.id);
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
-        let open = self.exposure.alarm(self.replica.rules().enforced, SystemTime::now() - self.started.elapsed());
+        let started = SystemTime::now() - self.started.elapsed();
+        let open = self.exposure.alarm(self.replica.rules().enforced, started);
+        let own_alarms = self.clocks.alarm().into_iter().chain(open).chain(restore_wait(&state, started));
         let report = v1::MemberStatus {
             member: Some(member(own)),
             reachable: true,
@@ -92,7 +97,7 @@ impl Account {
             caught_up: Some(self.readiness.is_caught_up()),
             bounded: self.bounds.refused(),
             waits_for: status.waits_for.unwrap_or_default(),
-            alarms: status.alarms.into_iter().chain(self.clocks.alarm()).chain(open).map(alarms::message).collect(),
+            alarms: status.alarms.into_iter().chain(own_alarms).map(alarms::message).collect(),
             removed: status.removed,
             cut_off: self.node.leadership().cut_off,
             unreached: status.unreached,
@@ -150,6 +155,16 @@ impl AccountSlot {
     pub fn check(&self) -> Result<(), NotReady> {
         self.account.get().ok_or(NotReady::NoLeader)?.readiness.check()
     }
+}
+
+/// Returns the alarm of a restored cluster that grants no locks yet.
+fn restore_wait(state: &State, since: SystemTime) -> Option<Alarm> {
+    let left_s = Some(state.restore_wait_ms().div_ceil(1000)).filter(|left_s| *left_s > 0)?;
+    let message = format!(
+        "new locks and values wait for another {left_s} s, because locks that the backup lacks may still be held. Reads, \
+         renewals and releases work"
+    );
+    Some(Alarm { kind: AlarmKind::Restored, message, since })
 }
 
 fn of_process(started: Instant) -> v1::MemberStatus {

@@ -230,7 +230,7 @@ impl<'a> Wait<'a> {
             ServiceError::Read(_)
             | ServiceError::Apart(_)
             | ServiceError::Bounded { .. }
-            | ServiceError::Refused(Refusal::RulesChanged { .. }) => false,
+            | ServiceError::Refused(Refusal::RulesChanged { .. } | Refusal::AfterRestore { .. }) => false,
             _ => true,
         };
         is_final && (self.claims.len() > 1 || self.has_requeued)

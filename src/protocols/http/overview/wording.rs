@@ -136,6 +136,7 @@ fn alarm(id: u64, alarm: &Alarm) -> Trouble {
         Some(AlarmKind::UnsafeFounding) => (Warning, format!("Node {id} could found a second cluster")),
         Some(AlarmKind::ClockSkew) => (Warning, format!("The clock of node {id} differs from the others'")),
         Some(AlarmKind::Open) => (Warning, format!("Node {id} is open to strangers")),
+        Some(AlarmKind::Restored) => (Warning, format!("Node {id} grants no locks yet after a restore")),
         None => (Critical, format!("Node {id} raises an alarm: {}", alarm.kind)),
     };
     let mut trouble = Trouble::new(Some(id), Kind::Alarm, severity, what, &alarm.message);

@@ -41,6 +41,10 @@ The revision jumps ahead, so that all new fencing tokens are greater than those 
 microseconds since 1970, or by at least 1000000000 if the clock is behind the backup. Check the clock first. Earlier history counts as
 compacted, holders keep their locks, and waiters ask again. ZooKeeper's sessions end, and all others get their whole TTL.
 
+Locks that were taken after the backup may still be held. So the new cluster accepts no new locks or values for the longest TTL that
+a holder has had, plus 5s, and for at least 60s. For a TTL above 5m you must choose that time with --lock-wait. Give every member the
+same one.
+
 Like any new cluster, it begins closed if other machines can reach a client port without a certificate: roles are on, even if the
 backup's were off. Set trusted_network = \"all\" to keep them off.
 
@@ -56,7 +60,7 @@ Examples:
 Exit codes:
   0  restored
   2  the command line or the configuration is wrong
-  3  not restored: the backup is damaged or of a newer format, or the directory isn't empty or can't be written";
+  3  not restored: the backup is damaged or of a newer format, --lock-wait is needed, or the directory isn't empty or can't be written";
 
 const AFTER_READDRESS: &str = "\
 Replaces the members' addresses in this member's data directory with those in the setting members. Keys, sessions, locks and tokens stay.
@@ -100,6 +104,13 @@ pub fn restore() -> Command {
                 .value_name("NUMBER")
                 .value_parser(revision_jump)
                 .help("Jump exactly this far ahead of the backup's revision, regardless of the clock"),
+        )
+        .arg(
+            Arg::new("lock-wait")
+                .long("lock-wait")
+                .value_name("DURATION")
+                .value_parser(ringfence_input::values::duration)
+                .help("Grant no locks for exactly this long, regardless of the old cluster's TTLs"),
         )
         .arg(
             Arg::new("skip-missing")

@@ -68,6 +68,7 @@ pub fn line(record: &Record) -> String {
         Record::Revocation(revoked, revision) => format!("revocation: {revoked:?} at {revision}"),
         Record::Node(key, node) => format!("node: {}, {} creates, {:?}", text(key), node.creates, node.lifetime),
         Record::End(key, end_ms) => format!("end: {} at {end_ms}", text(key)),
+        Record::Holders(holders) => format!("holders: TTL {}, wait until {}", holders.ttl_ms_max, holders.wait_ends_ms),
         Record::Instance(instance) => format!("instance: {instance}"),
         Record::Trailer(trailer) => format!("trailer: after {} records", trailer.records),
     }

@@ -1,6 +1,6 @@
 //! The reasons why a restore fails.
 
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, time::Duration};
 
 use ringfence_core::backup::BadJump;
 use ringfence_proto::backup::Packed;
@@ -37,6 +37,13 @@ pub enum RestoreError {
          old one that still run, or come back, would mistake it for their own"
     )]
     SameCluster(String),
+    #[error(
+        "a lock of the old cluster had a TTL of {ttl:?}, so a holder that the backup lacks may work on for that long. Choose \
+         how long the new cluster grants no locks: --lock-wait {seconds}s outlasts such a holder. Less is safe by the time \
+         that has passed since the old cluster stopped, and 0 if all its holders have stopped too",
+        seconds = .wait.as_millis().div_ceil(1000)
+    )]
+    LongTtl { ttl: Duration, wait: Duration },
     #[error("{0}; give another --revision-jump")]
     Jump(#[from] BadJump),
     #[error("{path} is not empty: it has {found}; choose a directory that is empty or doesn't exist yet", path = .path.display())]

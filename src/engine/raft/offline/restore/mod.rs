@@ -15,7 +15,7 @@ use std::{
     os::fd::AsFd,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use ringfence_codec::{
@@ -24,7 +24,7 @@ use ringfence_codec::{
 };
 use ringfence_consensus::Member;
 use ringfence_core::{
-    Command, Entry, State,
+    Command, Entry, KEY_HOLDER_TTL_MS_MAX, State,
     access::{AccessChange, InForce},
     levels::LEVEL_NEWEST,
     query::Stats,
@@ -59,6 +59,12 @@ pub const REVISION_JUMP: u64 = 1_000_000_000;
 /// A revision that leads its backup's time by less doesn't count as ahead: file times are coarse,
 /// and two members' clocks differ a little.
 const LEAD_IGNORED_US: u64 = 1_000_000;
+/// A backup may lack any sign of the locks with the usual TTLs, which this wait outlasts.
+const LOCK_WAIT_MIN: Duration = Duration::from_secs(60);
+/// The time that a holder gets to stop by default, as with `--grace` of `ringfence lock run`.
+const GRACE: Duration = Duration::from_secs(5);
+/// A longer TTL would make so long an outage that the operator must choose it.
+const CHOSEN_ABOVE: Duration = Duration::from_millis(KEY_HOLDER_TTL_MS_MAX);
 
 /// Describes the new cluster that a restore founds.
 #[derive(Clone, Debug)]
@@ -71,6 +77,8 @@ pub struct Founding {
     /// How far the revision jumps ahead of the backup's. If `None`, the jump is computed from the
     /// wall clock.
     pub revision_jump: Option<u64>,
+    /// How long the new cluster grants no locks. If `None`, it outlasts the old cluster's holders.
+    pub lock_wait: Option<Duration>,
     /// Whether the entries after a gap in a damaged log are applied too.
     pub skips_missing: bool,
     /// Whether the new cluster enforces roles, even if the backup's cluster didn't.
@@ -85,6 +93,8 @@ pub struct Restored {
     /// The number of restored keys, including claims.
     pub keys: u64,
     pub sessions: u64,
+    /// How long the new cluster grants no locks, from when it serves.
+    pub lock_wait: Duration,
     /// Whether the restore has turned roles on.
     pub was_closed: bool,
     /// Users who had a password in etcd, and need a new one here.
@@ -123,7 +133,8 @@ pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Res
     begun.finish().map_err(at)?;
     let stats = state.read(&Stats).unwrap_or_default();
     let (revision, keys, sessions) = (stats.revision, stats.keys, stats.sessions);
-    Ok(Restored { backup: header, revision, keys, sessions, was_closed, without_password, missing })
+    let lock_wait = Duration::from_millis(state.restore_wait_ms());
+    Ok(Restored { backup: header, revision, keys, sessions, lock_wait, was_closed, without_password, missing })
 }
 
 const STANDARD_INPUT: &str = "-";
@@ -159,11 +170,20 @@ fn read(
     let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
     let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
     let origin = restored::origin(&file.display().to_string(), &found.header, &found.state);
+    let holder_ttl_ms = found.header.holder_ttl_ms.max(found.state.holder_ttl_ms());
+    let lock_wait = founding.lock_wait.map_or_else(|| outlasting(Duration::from_millis(holder_ttl_ms)), Ok)?;
     let mut state = found.state.restored_from_backup(jump)?;
     // Raise the feature level now, because a backup has an older one. The leader would raise it
     // too, but only after all members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
+    state.await_unknown_holders(holder_ttl_ms, u64::try_from(lock_wait.as_millis()).unwrap_or(u64::MAX));
     Ok((Found { state, ..found }, origin, missing))
+}
+
+/// Returns the wait after which all holders with up to this TTL have stopped.
+fn outlasting(ttl: Duration) -> Result<Duration, RestoreError> {
+    let wait = (ttl + GRACE).max(LOCK_WAIT_MIN);
+    if ttl > CHOSEN_ABOVE { Err(RestoreError::LongTtl { ttl, wait }) } else { Ok(wait) }
 }
 
 /// Returns a jump that raises the revision to the current time in microseconds since 1970. No
@@ -314,6 +334,12 @@ mod tests {
     fn first_revision(revision: u64, taken_us: u64, now_us: u64) -> u64 {
         let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
         revision + jump_by_clock(&backup, now_us)
+    }
+
+    #[test]
+    fn the_wait_outlasts_the_longest_ttl_unless_the_operator_must_choose() {
+        let wait_s = |ttl_s| outlasting(Duration::from_secs(ttl_s)).ok().map(|wait| wait.as_secs());
+        assert_eq!([0, 55, 56, 300, 301].map(wait_s), [Some(60), Some(60), Some(61), Some(305), None]);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 use ringfence_core::{Command, Op, Request, Txn, query::ClaimByKey};
 use ringfence_replica::Replica;
 
-use super::{lock_writes, queue::Queue};
+use super::queue::Queue;
 use crate::proposer::group::Size;
 
 /// The purpose of a write.
@@ -45,9 +45,7 @@ impl Kind {
             | Command::Proclaim { .. } => Self::Claim,
             // These transactions are really lock operations: etcd's clients use a transaction to
             // join a lock's queue, and Redis' clients use one to renew or release a lock.
-            Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) || lock_writes::is_marked(command) => {
-                Self::Claim
-            }
+            Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) || txn.is_lock_upkeep() => Self::Claim,
             Command::Txn(txn) => match txn.released_key().map(|key| replica.read(&ClaimByKey { key: key.clone() })) {
                 Some(Ok(Some(_))) => Self::Claim,
                 _ => Self::Data,

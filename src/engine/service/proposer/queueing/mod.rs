@@ -9,7 +9,6 @@ mod fairness_tests;
 pub(crate) mod lanes;
 #[cfg(test)]
 mod lanes_tests;
-pub mod lock_writes;
 pub(super) mod pending_keys;
 pub(crate) mod queue;
 pub(crate) mod quota;

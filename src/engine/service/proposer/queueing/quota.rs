@@ -9,7 +9,7 @@
 //!
 //! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions may
 //! exceed the bound by an eighth, so that coordination continues when another client has filled the
-//! state with keys. Redis' [unlocks](crate::proposer::queueing::lock_writes) have another eighth.
+//! state with keys. Redis' [unlocks](ringfence_core::Compare::lock_upkeep) have another eighth.
 
 use std::{
     collections::BTreeSet,
@@ -28,7 +28,6 @@ use ringfence_core::{
 use ringfence_replica::Replica;
 use tokio::time::sleep;
 
-use super::lock_writes;
 use crate::limits::state_bound::{Bound, StateBound};
 use crate::proposer::{PATIENCE, Replies, WriteError};
 
@@ -193,7 +192,7 @@ impl Growth {
 
     /// Returns the size up to which this request may grow the state.
     fn limit(&self, Request { command, id, .. }: &Request, bound: u64, floor: u64) -> u64 {
-        if lock_writes::is_marked(command) {
+        if matches!(command, Command::Txn(txn) if txn.is_lock_upkeep()) {
             // Stored replies can fill the first eighth. The member then resends without an id.
             return if id.is_some() { bound.saturating_add(bound / 8) } else { floor.saturating_add(floor / 4) };
         }
