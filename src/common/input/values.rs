@@ -37,8 +37,24 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
     let number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let parsed = if number { format!("{text}s") } else { text.to_lowercase() };
-    let duration = humantime::parse_duration(&parsed).map_err(|error| format!("{error}; {FORMS}"))?;
+    let duration = sum_of_terms(&parsed).map_err(|error| format!("{error}; {FORMS}"))?;
     Ok(duration.min(DURATION_MAX))
+}
+
+/// Adds up terms such as `1m` and `30s`. humantime gets one at a time, because it panics if its own
+/// sum reaches exactly 2^64 seconds.
+fn sum_of_terms(mut text: &str) -> Result<Duration, humantime::DurationError> {
+    let mut sum = Duration::ZERO;
+    loop {
+        let unit = text.find(char::is_alphabetic).unwrap_or(text.len());
+        let end = text[unit..].find(|letter: char| letter.is_ascii_digit()).map_or(text.len(), |digit| unit + digit);
+        let (term, rest) = text.split_at(end);
+        sum = sum.saturating_add(humantime::parse_duration(term)?);
+        if rest.is_empty() {
+            return Ok(sum);
+        }
+        text = rest;
+    }
 }
 
 /// Like [`duration`], but refuses zero.
@@ -140,6 +156,13 @@ mod tests {
         }
         for endless in ["∞", "Forever", "5000years"] {
             assert_eq!(duration(endless), Ok(DURATION_MAX), "{endless}");
+        }
+    }
+
+    #[test]
+    fn a_sum_beyond_the_range_of_durations_is_the_longest_one() {
+        for text in ["18446744073709551615s1000000000ns", "0.5s 18446744073709551615.5s"] {
+            assert_eq!(duration(text), Ok(DURATION_MAX), "{text}");
         }
     }
 
