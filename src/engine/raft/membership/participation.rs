@@ -209,25 +209,13 @@ impl Participation {
         }
     }
 
-    /// Quarantines the member at once for this reason, and stores that in the background.
-    pub fn quarantine_for(self: &Arc<Self>, reason: String, since: SystemTime) {
-        *self.quarantine_reason.lock() = Some(reason);
-        self.set(Stage::Quarantined);
-        let participation = self.clone();
-        // A failed write stops the node.
-        Runtime::spawn(async move { drop(participation.quarantine(since).await) });
-    }
-
     /// Makes the member stop taking part, now and after every restart. The change is durable when
     /// this returns.
     pub async fn quarantine(&self, since: SystemTime) -> io::Result<()> {
         self.set(Stage::Quarantined);
         let wall_ms = since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         let wall_ms = u64::try_from(wall_ms).unwrap_or(u64::MAX).max(1);
-        let reason = self.quarantine_reason().unwrap_or_default();
-        let mark =
-            |identity: &mut Identity| (identity.quarantined_wall_ms, identity.quarantine_reason) = (wall_ms, reason);
-        self.identity.change(mark).await
+        self.identity.change(|identity| identity.quarantined_wall_ms = wall_ms).await
     }
 
     /// Returns a sentence that says what the member waits for; `None` if it takes part.

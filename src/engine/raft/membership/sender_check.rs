@@ -110,13 +110,6 @@ impl Admission {
         }
     }
 
-    /// Makes this member stop serving and voting, also after a restart, and raises the alarm.
-    pub fn quarantine(&self, why: &str) {
-        let alarm = alarm(AlarmKind::Quarantined, format!("member {} is quarantined: {why}", self.node));
-        self.participation.quarantine_for(alarm.message.clone(), alarm.since);
-        self.alarms.raise(self.node, alarm);
-    }
-
     /// Checks the cluster id and the node id like [`Self::check`], but accepts any instance id.
     pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
         let Self { cluster, node, .. } = self;

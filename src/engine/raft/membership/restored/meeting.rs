@@ -50,12 +50,9 @@ impl Meeting {
 
     /// Gives the caller this member's pledge if it may have it, and returns this member's standing.
     pub async fn answer(&self, caller: u64, asked: &Standing) -> io::Result<Standing> {
-        let participation = &self.parts.participation;
-        let _entering = participation.entering().await;
-        let pledge = choice::pledge_to(self.parts.settings.id, &self.standing().await, caller, asked);
-        // A member that repairs itself already belongs to a cluster.
-        if pledge.is_some() && !participation.is_returning() {
-            self.store(pledge.cloned()).await?;
+        let _entering = self.parts.participation.entering().await;
+        if let Some(pledge) = choice::pledge_to(self.parts.settings.id, &self.standing().await, caller, asked) {
+            self.store(Some(pledge.clone())).await?;
         }
         Ok(self.standing().await)
     }
@@ -93,7 +90,8 @@ impl Meeting {
     async fn standing(&self) -> Standing {
         let Parts { participation, disk, .. } = &*self.parts;
         let pledge = disk.identity.get().await.pledge;
-        Standing { stage: participation.stage().into(), origin: participation.origin(), pledge }
+        // A restored member knows no instance.
+        Standing { stage: participation.stage_for(0).into(), origin: participation.origin(), pledge }
     }
 
     /// Changes this member's pledge. The change is durable when this returns.
