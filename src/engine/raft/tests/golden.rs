@@ -220,7 +220,7 @@ fn a_snapshot_of_a_newer_format_is_refused() {
     frames.end().unwrap();
     let bytes = std::mem::take(frames.out());
     let error = format::read(&mut &bytes[..], CLUSTER).unwrap_err();
-    assert_eq!(error.to_string(), "it has format 6, and this version reads format 5");
+    assert_eq!(error.to_string(), "it has format 7, and this version reads format 6");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 

@@ -76,8 +76,8 @@ async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
     };
     assert!(client.status(status(0)).await.is_err());
     assert!(client.share_disks(ShareDisksRequest { sender: Some(sender), disks: vec![record] }).await.is_err());
-    assert_eq!(alarms(&nodes[0]), []);
+    assert_eq!(nodes[0].node.status().waits_for, None);
     client.status(status(7)).await.unwrap();
-    assert_eq!(alarms(&nodes[0]), [AlarmKind::Quarantined]);
+    assert!(nodes[0].node.status().waits_for.is_some_and(|why| why.contains("a disk that was replaced")));
     stop_all(nodes).await;
 }
