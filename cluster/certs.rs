@@ -32,6 +32,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const BEFORE: Duration = Duration::from_secs(3600);
 /// A CA's lifetime in days. The CA outlives the certificates that it signs.
 const CA_DAYS: u32 = 3650;
+/// rcgen's default, P-384, makes every handshake slower.
+const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 
 /// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +88,7 @@ impl Authority {
             let text = fs::read_to_string(&key).map_err(|error| ClusterError::io("read", &key, error))?;
             KeyPair::from_pem(&text).map_err(failed)?
         } else {
-            let pair = KeyPair::generate().map_err(failed)?;
+            let pair = KeyPair::generate_for(KEY_ALGORITHM).map_err(failed)?;
             let certificate = authority(&pair)?.self_signed(&pair).map_err(failed)?;
             save(&cert, &certificate.pem(), 0o644)?;
             save(&key, &pair.serialize_pem(), 0o600)?;
@@ -134,7 +136,7 @@ impl Authority {
             Validity::Expired => span(now - DAY * 10, now - DAY),
             Validity::Future => span(now + DAY, now + DAY * 10),
         };
-        let pair = KeyPair::generate().map_err(failed)?;
+        let pair = KeyPair::generate_for(KEY_ALGORITHM).map_err(failed)?;
         let signed = params.signed_by(&pair, &self.issuer).map_err(failed)?;
         let made = self.certificate(name);
         save(&made.key, &pair.serialize_pem(), 0o600)?;

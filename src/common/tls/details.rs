@@ -197,7 +197,8 @@ mod tests {
         let mut strange = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
         strange.set_criticality(true);
         params.custom_extensions = vec![strange];
-        let signed = params.signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+        let signed =
+            params.signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &issuer).unwrap();
         let details = Details::read(signed.der()).unwrap();
         assert_eq!(
             details,
