@@ -240,7 +240,6 @@ async fn inspect(open: &mut OpenDisk) -> Result<Found> {
     let mut expected = saved.restored_from_backup(REVISION_JUMP).context("the jump")?;
     expected.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
     expected.await_unknown_holders(holder_ttl_ms, LOCK_WAIT.as_millis() as u64);
-    expected.await_unknown_holders(holder_ttl_ms, LOCK_WAIT.as_millis() as u64);
     ensure!(hash(&state)? == hash(&expected)?, "the state isn't that of the backup");
     Ok(Found::All)
 }
