@@ -352,7 +352,7 @@ impl Compare {
     /// are. The mark must be its first comparison, and its caller must be allowed to read `key`.
     ///
     /// An unlock can leave a message or a small key behind. So a marked transaction may pass the
-    /// quotas, the state's bound and a restore's wait, and it shares the lane of the claims.
+    /// quotas and the state's bound, and it shares the lane of the claims.
     ///
     /// The comparison always holds, so it reaches a leader of any version. No client can send a
     /// comparison with the clock.

@@ -112,6 +112,8 @@ async fn no_protocol_gets_a_lock_during_the_wait_and_holders_keep_theirs() {
     assert!(answer.code == 429 && answer.body.contains("was restored"), "{}", answer.body);
     let mut redis = Redis::open(&new, 3).await;
     begins(&redis.ask("SET unknown v NX PX 9000").await, "-LOADING");
+    let swap = "redis.call('del', 'known') return redis.call('set', 'unknown', 'v', 'NX', 'PX', 9000)";
+    begins(&redis.ask(&format!("EVAL \"{swap}\" 0")).await, "-LOADING");
     assert!(node.status().await.unwrap().alarms.iter().any(|alarm| alarm.kind == "restored"));
 
     assert_eq!(redis.all(["PEXPIRE known 90000", "DEL known"]).await, [":1", ":1"]);

@@ -69,7 +69,8 @@ impl State {
     /// A restore has removed all waiters, so the end of a claim grants nothing.
     fn may_grant(&self, command: &Command) -> bool {
         match command {
-            Command::Txn(txn) => has_put(txn) && !txn.is_lock_upkeep(),
+            // An unlock that leaves a key behind waits too, because that key could be a lock.
+            Command::Txn(txn) => has_put(txn),
             Command::Tree(_) => true,
             // An owner may ask for its claim again.
             Command::Claim(claim) => {

@@ -88,7 +88,10 @@ fn waiting() -> State {
 #[test]
 fn whatever_could_take_a_lock_waits_until_the_end() {
     let nested = Txn { otherwise: vec![Op::Txn(txn(Op::Put(Put::new("new", "v"))))], ..Txn::default() };
-    for command in [claim("free", OTHER), claim("lock", OTHER), expiring(1000), Command::Txn(nested)] {
+    let unlock = Txn { compare: vec![Compare::lock_upkeep("key".into())], ..txn(Op::Put(Put::new("note", "v"))) };
+    for command in
+        [Command::Txn(unlock), claim("free", OTHER), claim("lock", OTHER), expiring(1000), Command::Txn(nested)]
+    {
         let mut state = waiting();
         assert_eq!(state.read(&Stats).unwrap().next_deadline_ms, Some(WAIT_MS));
         let request = Request { id: Some(RequestId { session: OTHER, sequence: 1 }), ..command.into() };
@@ -100,7 +103,6 @@ fn whatever_could_take_a_lock_waits_until_the_end() {
 
 #[test]
 fn holders_renew_and_release_during_the_wait() {
-    let unlock = Txn { compare: vec![Compare::lock_upkeep("key".into())], ..txn(Op::Put(Put::new("note", "v"))) };
     for command in [
         claim("lock", OWNER),
         Command::RenewSessions { ids: vec![OWNER] },
@@ -108,7 +110,6 @@ fn holders_renew_and_release_during_the_wait() {
         Command::CloseSession { id: OWNER },
         Command::Txn(txn(Op::End(SetEnd { key: "key".into(), after_ms: Some(9000) }))),
         Command::Txn(txn(Op::Delete(Delete::new(Span::Key("key".into()))))),
-        Command::Txn(unlock),
         open(SessionId(3), 1000),
     ] {
         apply(&mut waiting(), 1, command.clone()).unwrap_or_else(|refusal| panic!("{command:?}: {refusal}"));
