@@ -278,7 +278,7 @@ def restore() -> str:
         cluster.list_volumes()
         words = [it.replace("=suite", "=restored") for it in cluster.command(0)]
         words.remove("--stop-with-stdin")
-        command = [cluster.program, "restore", str(backup), *words[1:]]
+        command = [cluster.program, "restore", str(backup), "--lock-wait=0", *words[1:]]
         for point in cluster.points[0]:
             said = subprocess.run(command, capture_output=True, text=True, check=False).stderr
             same("the restore names the missing volume", f"{point} isn't mounted" in said, True)
