@@ -192,7 +192,9 @@ READMISSION = Subject(
 
 RESTORED_MEMBERS = Subject(
     files={
-        f"{RAFT}/membership/restored/choice.rs": "(superior|has_majority|may_found|pledge_to|drops|next)$",
+        f"{RAFT}/membership/restored/choice.rs": (
+            "(superior|has_majority|may_found|pledge_to|drops|next)$"
+        ),
         f"{RAFT}/membership/restored/meeting.rs": "::(answer|ask_all|decide)$",
     },
     unit_tests={"ringfence-raft": ["membership::restored::"]},
