@@ -24,7 +24,7 @@
 // | INVALID_ARGUMENT | INVALID_ARGUMENT | The request is invalid, and the message says why. Change the request. |
 // | LIMIT_EXCEEDED | INVALID_ARGUMENT | The size or count "what" exceeds "limit". Make it smaller, or split the request. |
 // | REQUEST_TOO_LARGE | RESOURCE_EXHAUSTED | The message exceeds "limit" bytes and wasn't read. Split the request. |
-// | OVERLOADED | RESOURCE_EXHAUSTED | The member's queue is full; nothing changed. Retry after "retry_after_ms". |
+// | OVERLOADED | RESOURCE_EXHAUSTED | The member's queue is full, or a restored cluster waits; nothing changed. Retry after "retry_after_ms". |
 // | NO_LEADER | UNAVAILABLE | An election is under way, or no majority is reachable. Retry; a waiting claim keeps its place. |
 // | STOPPING | UNAVAILABLE | The member is stopping. Retry at another one; a waiting claim keeps its place. |
 // | READ_TIMEOUT | UNAVAILABLE | The member couldn't catch up in time for the read. Retry, preferably at another member. |
