@@ -183,7 +183,7 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     }
 }
 
-/// What the program does after one run of the server.
+/// The program's next step after one run of the server.
 enum Next {
     Exit(ExitCode),
     Restart,

@@ -1,5 +1,5 @@
-//! What a process waits for before it starts its member: the volumes, and a folder that has left
-//! its path. A missing volume is an outage, and never a new cluster.
+//! Makes a process wait for its volumes, and for a folder that has left its path, before it starts
+//! its member. A missing volume is an outage, and never a new cluster.
 
 use std::{
     io,
