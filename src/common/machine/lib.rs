@@ -2,6 +2,7 @@
 //!
 //! Where macOS needs another way, that way also works on Linux, so that tests can run it there.
 
+pub mod descendants;
 pub mod file_id;
 pub mod folder;
 pub mod kill_switch;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use ringfence_machine::descendants::{Descendants, Snapshot};
 use tokio::process::Child;
 
-use super::descendants::{Descendants, Snapshot};
 use super::guard::{self, Watch};
 use super::orphans;
 use crate::signals;

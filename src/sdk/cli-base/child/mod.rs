@@ -6,7 +6,6 @@
 //! the command and its caller.
 
 pub mod become_command;
-pub mod descendants;
 pub mod environment;
 pub mod group;
 pub mod guard;

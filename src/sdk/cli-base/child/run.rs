@@ -10,6 +10,7 @@ use futures::future::OptionFuture;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use ringfence_client::Session;
+use ringfence_machine::descendants;
 use tokio::process::{Child, Command};
 use tokio::sync::broadcast;
 
@@ -18,7 +19,7 @@ use super::guard::{self, Watch};
 use super::job::{Event, Job};
 use super::lease::Lease;
 use super::terminal::Terminal;
-use super::{become_command, descendants, orphans};
+use super::{become_command, orphans};
 use crate::args::RunArgs;
 use crate::output::exit;
 use crate::output::failure::Failure;

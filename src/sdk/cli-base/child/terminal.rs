@@ -11,10 +11,10 @@ use std::os::fd::AsFd;
 use nix::errno::Errno;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp, getpid, tcgetpgrp, tcsetpgrp};
+use ringfence_machine::descendants::MARK;
 use rustix::fs::{FileType, fstat};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 
-use super::descendants::MARK;
 use super::witness::Witness;
 use crate::signals;
 

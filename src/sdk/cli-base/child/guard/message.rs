@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use nix::unistd::Pid;
-
-use crate::child::descendants::Identity;
+use ringfence_machine::descendants::Identity;
 
 /// The most orphans in a message. With them, a line stays below the 4096 bytes that a pipe takes
 /// whole. After the holder's death, the guard finds any others only by their marks.
@@ -30,7 +29,7 @@ pub struct Facts {
     pub group: Option<Pid>,
     /// A command without a lease has none.
     pub deadline: Option<Duration>,
-    /// See [`Descendants::orphans_since`](crate::child::descendants::Descendants::orphans_since).
+    /// See [`Descendants::orphans_since`](ringfence_machine::descendants::Descendants::orphans_since).
     pub orphans_since: Option<u64>,
     /// The orphans outside the group. Once the holder has died, nothing else shows their origin.
     pub orphans: Vec<Identity>,

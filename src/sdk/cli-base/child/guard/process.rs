@@ -9,10 +9,10 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getppid};
+use ringfence_machine::descendants::{Descendants, Snapshot};
 
 use super::message::{Facts, Message};
 use super::now;
-use crate::child::descendants::{Descendants, Snapshot};
 use crate::output::failure::Failure;
 
 /// The hidden subcommand that runs the guard. Its argument is the holder's process id.

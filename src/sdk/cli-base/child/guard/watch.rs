@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use nix::unistd::Pid;
 use parking_lot::Mutex;
+use ringfence_machine::descendants;
 use ringfence_machine::processes::Table;
 
 use super::message::{Facts, Message, ORPHANS_MAX};
 use super::{link, now};
-use crate::child::descendants;
 use crate::child::lease::{Lease, SLEEP_MAX};
 
 /// The bounds of the pause between two reports. The guard learns of a renewal with the next report,

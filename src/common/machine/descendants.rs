@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use nix::unistd::{Pid, getsid};
-use ringfence_machine::processes::{self, Process, State, Table};
+
+use crate::processes::{self, Process, State, Table};
 
 /// The environment variable that shows which command an orphaned process came from. It is needed
 /// because several commands may run at once.
