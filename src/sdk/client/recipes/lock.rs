@@ -173,6 +173,11 @@ impl Lock {
         self
     }
 
+    /// Returns a lock with the same settings and another name.
+    pub(super) fn renamed(self, name: &[u8]) -> Self {
+        Self(LockRequest { locks: vec![(copy(name), None)], ..self.0 })
+    }
+
     pub(super) fn request(&self) -> &LockRequest {
         &self.0
     }

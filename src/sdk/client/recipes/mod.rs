@@ -14,10 +14,10 @@ mod once;
 mod queue;
 mod request;
 
-pub use held::{FencedKv, HeldLock, LOSS_LOG_TARGET, LockGuard};
+pub use held::{FencedKv, HeldLock, JobEnd, LOSS_LOG_TARGET, LockGuard};
 pub use leading::{
     CampaignChanges, CampaignError, CampaignState, CampaignStatus, Candidate, Election, Joining, LatchBuilder,
     LatchChanges, LatchState, LeaderLatch, Observer, Pace, Term, TermEnd, WorkError,
 };
 pub use lock::{Lock, PendingLock};
-pub use once::{FinishedRun, Once, OnceRun, OnceTurn};
+pub use once::{FinishedRun, Once, OnceRun, OnceTurn, Period};

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
-use ringfence_client::{Error, FinishedRun, Once, OnceRun, OnceTurn};
-use ringfence_proto::v1::job_outcome::Outcome;
+use ringfence_client::{Error, FinishedRun, JobEnd, Once, OnceRun, OnceTurn};
 
 use crate::args::holding::HoldArgs;
 use crate::args::once::OnceArgs;
@@ -36,7 +35,7 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
         Ok(Ok(exit::DONE)) if signals.interrupted() => {
-            held.guard().set_outcome(Some(Outcome::Succeeded(false)));
+            held.guard().report(JobEnd::Failed);
             Err(cut_short(&args))
         }
         Ok(Ok(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
@@ -125,7 +124,7 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
     let name = escape(args.name.as_bytes());
     let failure = match finished {
         Ok(()) => {
-            held.guard().set_outcome(Some(Outcome::ExitCode(0)));
+            held.guard().report(JobEnd::Exited { code: 0, was_signalled: false });
             // The success is recorded, so a failed release doesn't matter.
             let _ = held.give_up(context.output).await;
             return Ok(exit::DONE);

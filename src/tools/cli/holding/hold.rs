@@ -6,8 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::FutureExt;
-use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
-use ringfence_proto::v1::job_outcome::Outcome as JobOutcome;
+use ringfence_client::{Claim, Error, JobEnd, LockGuard, Loss, Session};
 use tokio::time::timeout;
 
 use super::claim_request::{Noun, Request};
@@ -79,13 +78,13 @@ impl Held {
         let mut environment = environment::variables(variable, &context.endpoints.0, &self.session, &claims);
         environment.extend(context.cluster_variables());
         let lost = self.ended(context.output);
-        self.guard.set_outcome(Some(JobOutcome::Succeeded(false)));
+        self.guard.report(JobEnd::Failed);
         let Finished { ended, signal, left_processes } =
             run::run(args, &environment, Some(&self.session), signals, lost).await?;
-        self.guard.set_outcome(match (&ended, signal) {
-            (Ended::Exited(_), Some(signal)) => Some(JobOutcome::Signal(signal.cast_unsigned())),
-            (Ended::Exited(code), None) => Some(JobOutcome::ExitCode((*code).into())),
-            (Ended::Lost(_) | Ended::Expiring, _) => None,
+        self.guard.report(match (&ended, signal) {
+            (Ended::Exited(_), Some(signal)) => JobEnd::Killed { signal: signal.cast_unsigned() },
+            (Ended::Exited(code), None) => JobEnd::Exited { code: *code, was_signalled: false },
+            (Ended::Lost(_) | Ended::Expiring, _) => JobEnd::Unknown,
         });
         if let (Ended::Exited(code), true) = (&ended, left_processes) {
             let _ = self.outlived_exit.set(*code);

@@ -13,9 +13,12 @@ use std::{
 
 use futures::future::select_all;
 use parking_lot::Mutex;
-use ringfence_proto::v1::{JobOutcome, job_outcome::Outcome};
+use ringfence_proto::v1::JobOutcome;
 
-use super::revocation::{Bookmark, deleted};
+use super::{
+    end::JobEnd,
+    revocation::{Bookmark, deleted},
+};
 use crate::{
     api::Claim,
     call::{Error, Result, Token},
@@ -75,11 +78,10 @@ impl HeldLock {
         }))
     }
 
-    /// Sets the outcome that the release reports to the lock's history. Only for `once` and the
-    /// command line.
+    /// Says how the work has ended. The release passes the last report on to the lock's history.
     #[doc(hidden)]
-    pub fn set_outcome(&self, outcome: Option<Outcome>) {
-        *self.0.outcome.lock() = outcome.map(JobOutcome::from);
+    pub fn report(&self, end: JobEnd) {
+        *self.0.outcome.lock() = end.outcome();
     }
 
     pub(super) fn outcome(&self) -> Option<JobOutcome> {

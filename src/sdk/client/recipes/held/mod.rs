@@ -1,5 +1,6 @@
 //! A lock after its grant. The [`LockGuard`] owns it, and the work uses it through a [`HeldLock`].
 
+mod end;
 mod guard;
 mod handle;
 mod kv;
@@ -7,6 +8,7 @@ mod revocation;
 mod successor;
 mod work;
 
+pub use end::JobEnd;
 pub use guard::LockGuard;
 pub use handle::{HeldLock, LOSS_LOG_TARGET};
 pub use kv::FencedKv;

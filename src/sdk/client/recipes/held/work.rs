@@ -10,14 +10,15 @@ use std::{
 use futures::FutureExt as _;
 use tokio::time::timeout;
 
-use super::{guard::LockGuard, handle::HeldLock};
+use super::{end::JobEnd, guard::LockGuard, handle::HeldLock};
 use crate::call::{Error, Result};
 
 pub(crate) type Panic = Box<dyn Any + Send>;
 
 impl LockGuard {
     /// Runs `work`, and then releases the lock, also after an error or a panic. Drops the work as
-    /// soon as the lock is lost. [`Lock::run`](crate::Lock::run) also waits for the lock.
+    /// soon as the lock is lost. [`Lock::run`](crate::Lock::run) also waits for the lock. The lock's
+    /// history shows the hold as failed unless the work returns `Ok`.
     ///
     /// # Errors
     /// The work's error. [`Error::NotHeld`] or [`Error::SessionLost`] if the lock was lost, even if
@@ -27,7 +28,12 @@ impl LockGuard {
         W: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
+        // This report stands if the caller drops the future.
+        self.report(JobEnd::Failed);
         let ended = self.supervise(self.while_held(async { work(self.handle()).await })).await;
+        if matches!(ended, Ok(Ok(Ok(_)))) {
+            self.report(JobEnd::Returned);
+        }
         let released = self.release_after_work().await;
         let output = ended.unwrap_or_else(|panic| resume_unwind(panic))??;
         released?;

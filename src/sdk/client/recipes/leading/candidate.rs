@@ -17,7 +17,7 @@ use super::{
 use crate::{
     call::Error,
     recipes::{
-        held::{HeldLock, LockGuard},
+        held::{HeldLock, JobEnd, LockGuard},
         lock::Lock,
     },
     session::Loss,
@@ -247,6 +247,7 @@ impl Candidate {
                 None if leads => TermEnd::Returned,
                 None => TermEnd::Stopped,
                 Some((is_forgiven, error)) => {
+                    guard.report(JobEnd::Failed);
                     setback = error.setback();
                     // A loss that recurs is that of a lock from outside the campaign.
                     let recurs = matches!(setback, Some(Setback::Loss(_))) && setback == earlier;

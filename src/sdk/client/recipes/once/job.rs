@@ -41,7 +41,7 @@ impl Once {
         W: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        let Some((guard, run)) = Box::pin(self.turn()).await? else { return Ok(None) };
+        let Some((guard, run)) = Box::pin(self.for_present_period().turn()).await? else { return Ok(None) };
         let working = async {
             let output = guard.while_held(async { job(guard.handle()).await }).await??;
             run.finish().await?;

@@ -23,15 +23,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringfence_proto::v1::job_outcome::Outcome;
 use tokio::time::sleep;
 
-use super::memory;
+use super::period::{Period, Schedule};
 use crate::{
     api::{Compare, GetOptions, KeyValue, LockMode, Op, OpResult, PutOptions, RangeResult, Txn, TxnResult, copy},
     call::{Backoff, Error, Moment, Result, Revision, Token},
     recipes::{
-        held::{HeldLock, LockGuard},
+        held::{HeldLock, JobEnd, LockGuard},
         lock::Lock,
     },
     session::{Client, Session, SessionOptions},
@@ -48,7 +47,7 @@ const MARK_OWNER: &str = "once";
 ///
 /// ```no_run
 /// # async fn example(client: ringfence_client::Client) -> ringfence_client::Result<()> {
-/// let once = client.once("nightly/2026-03-01");
+/// let once = client.once("nightly").per(ringfence_client::Period::Day, None)?;
 /// let ran = once.run(|lock| async move { lock.kv().put("report", "done").await }).await?;
 /// println!("{}", if ran.is_some() { "ran" } else { "already done" });
 /// # Ok(())
@@ -59,19 +58,20 @@ pub struct Once {
     client: Client,
     name: Bytes,
     keep: Option<Duration>,
+    schedule: Option<Box<Schedule>>,
     called: Moment,
     pub(super) lock: Box<Lock>,
     pub(super) skips_if_busy: bool,
 }
 
 impl Client {
-    /// Returns a handle to the run with this name, which is also the name of the run's lock. Each
-    /// run needs a different name, so include the date, for example.
+    /// Returns a handle to the run with this name, which is also the name of the run's lock. The
+    /// run succeeds only once, ever. For a recurring job, add [`Once::per`].
     ///
     /// ```no_run
     /// # use ringfence_client::*;
     /// # async fn example(client: Client) -> Result<()> {
-    /// let once = client.once("nightly/2026-03-01");
+    /// let once = client.once("migration/42");
     /// if once.run(|lock| async move { lock.kv().put("report", "done").await }).await?.is_none() {
     ///     println!("another instance has done it");
     /// }
@@ -83,6 +83,7 @@ impl Client {
             lock: Box::new(self.lock(&name)),
             name: copy(name),
             keep: None,
+            schedule: None,
             called: Moment::now(),
             skips_if_busy: false,
         }
@@ -113,13 +114,38 @@ impl Once {
     /// cluster's clock. A caller that arrives after this time repeats the work, so choose a time
     /// that exceeds any machine's possible delay.
     ///
-    /// By default, the cluster remembers a job's first 1000 runs for ever, and later ones for 7
-    /// days. A job's runs are the keys that share the name through the first digit of its first
-    /// number of four or more digits, such as `nightly/2`. A run stays for ever if its name has no
-    /// such number, or if the caller may not read those keys.
+    /// By default, the cluster remembers a run for ever, unless the job has a [period](Once::per).
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = Some(keep);
         self
+    }
+
+    /// Makes the job run once in each period, by appending the present one to its name, as in
+    /// `backup/2026-03-01`. Each call of [`Once::run`] takes the period in which it begins.
+    ///
+    /// `zone` is a name such as `Europe/Berlin`, or `None` for this machine's zone. All callers must
+    /// use their scheduler's zone. The cluster remembers a run for three periods and at least 7
+    /// days, unless you set [`Once::keep`].
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the zone is unknown.
+    pub fn per(mut self, period: Period, zone: Option<&str>) -> Result<Self> {
+        self.schedule = Some(Box::new(Schedule::new(&self.name, period, zone)?));
+        Ok(self.for_present_period())
+    }
+
+    pub(super) fn for_present_period(mut self) -> Self {
+        if let Some(schedule) = &self.schedule {
+            self.name = schedule.present_run().into();
+            self.called = Moment::now();
+            *self.lock = self.lock.renamed(&self.name);
+        }
+        self
+    }
+
+    /// The time zone of the job's [periods](Once::per), if it has any.
+    pub fn zone(&self) -> Option<String> {
+        self.schedule.as_ref().map(|schedule| schedule.zone())
     }
 
     /// The name of the run and of its lock.
@@ -159,7 +185,7 @@ impl Once {
         if let Some(run) = mark.as_ref().and_then(finished) {
             return Ok(OnceTurn::Finished(run));
         }
-        let keep = self.time_to_keep(session).await?;
+        let keep = self.keep.or(self.schedule.as_ref().map(|schedule| schedule.period.keep()));
         let mut mark_session = None;
         loop {
             if mark.is_none() && keep.is_some_and(|keep| self.called.after(keep).left(Moment::now()).is_zero()) {
@@ -174,7 +200,7 @@ impl Once {
             let txn = run.set_mark(RUNNING, Some(mark_session.as_ref().unwrap_or(session)));
             if commit(session, &txn.when(Compare::mod_revision(self.mark()).equals(revision))).await?.succeeded {
                 // However the caller ends the run, it has failed unless its success is recorded.
-                guard.set_outcome(Some(Outcome::Succeeded(false)));
+                guard.report(JobEnd::Failed);
                 return Ok(OnceTurn::Ours(run));
             }
             mark = self.read_mark(session).await?;
@@ -190,16 +216,6 @@ impl Once {
 
     async fn read_mark(&self, lock: &Session) -> Result<Option<KeyValue>> {
         Ok(read(lock, GetOptions::key(self.mark())).await?.kvs.pop())
-    }
-
-    /// Returns how long the cluster is to remember this run, or `None` for ever.
-    async fn time_to_keep(&self, lock: &Session) -> Result<Option<Duration>> {
-        let (None, Some(stem)) = (self.keep, memory::stem(&self.name)) else { return Ok(self.keep) };
-        match read(lock, GetOptions::prefix(stem).count_only()).await {
-            Ok(keys) => Ok((keys.count > memory::KEYS_MAX).then_some(memory::KEEP_LATER)),
-            Err(error) if matches!(error.kind(), "FORBIDDEN" | "PERMISSION_DENIED") => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// Opens the session that the mark is bound to. Tries again as long as the lock's session
@@ -242,10 +258,10 @@ impl OnceRun {
         #[cfg(madsim)]
         ringfence_probes::plant!(OnceMarkNotKept => return self.record_success().await.map(drop));
         // Without an answer, the history claims neither a success nor a failure.
-        self.lock.set_outcome(None);
+        self.lock.report(JobEnd::Unknown);
         let finished = self.keep_success().await;
         if !matches!(finished, Err(Error::Unknown { .. })) {
-            self.lock.set_outcome(Some(Outcome::Succeeded(finished.is_ok())));
+            self.lock.report(if finished.is_ok() { JobEnd::Succeeded } else { JobEnd::Failed });
         }
         finished
     }
