@@ -6,6 +6,7 @@ use bytes::{Buf as _, Bytes};
 use ringfence_core::{Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, tree::NodeCount};
 use ringfence_service::{
     Patience, Service, ServiceError,
+    authorization::Need,
     metrics::{Outcome, ZOOKEEPER},
     proposer::wall_ms,
     writes::random_session_id,
@@ -167,7 +168,10 @@ async fn admit(
         // Even a read-only session needs a member that takes part in the cluster: a quarantined
         // member's state is wrong, not merely old.
         service.taking_part().await?;
-    } else {
+    }
+    // A session takes room in the state, and even a read-only one takes a connection.
+    service.require(&Need::Role).await?;
+    if !read_only {
         // This member has caught up, so if it doesn't know the session, the session is gone. Report
         // the expiry before checking the zxid. Otherwise clients of a replaced cluster would retry
         // forever.

@@ -7,7 +7,7 @@ use ringfence_harness::{
     TestCluster,
     cli::Cli,
     wait::poll,
-    zookeeper::{Zk, create, delete, get, set},
+    zookeeper::{Zk, create, delete, get, new_session, set},
 };
 use ringfence_zookeeper_wire::{
     Acl, Create, Request, SetWatches, code,
@@ -125,6 +125,17 @@ async fn every_operation_is_checked_against_the_roles() {
     watches_are(&cluster, 1).await;
     zk.all([set("/own", "")]).await;
     assert_eq!(zk.events, ["3 /own"]);
+}
+
+#[tokio::test]
+async fn a_client_without_a_role_gets_no_session() {
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
+    zk.all([Request::CloseSession]).await;
+    let admin = roles_on(&cluster, &[]).await;
+    assert!(Zk::try_connect(&cluster, 1, &new_session()).await.is_none());
+    assert_eq!(admin.objects(&["session", "list"]).await, [] as [serde_json::Value; 0]);
+    grant_anonymous(&admin, "zk/*").await;
+    Zk::open(&cluster, 1).await;
 }
 
 #[tokio::test]

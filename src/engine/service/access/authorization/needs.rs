@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Command, Compare, Delete, Op, Put, PutClaim, SessionKind, Span, Target, Txn,
+    Command, Compare, Delete, Op, Put, PutClaim, Span, Target, Txn,
     access::{Access, Grants, Rights},
     query::{
         EndOf, KeyHistory, LargerThan, Owner, Page, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Stats,
@@ -125,9 +125,6 @@ impl Guarded for Command {
             Self::Tree(tree) => {
                 tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).chain([Need::Role]).collect()
             }
-            // Opening an attached session needs no permission, because ZooKeeper's clients
-            // authenticate only after they have a session.
-            Self::OpenSession(session) if session.kind == SessionKind::Attached => Vec::new(),
             Self::OpenSession(_) => vec![Need::Role],
             // The state machine authorizes these commands itself, since it knows the sessions'
             // owners and passwords.
