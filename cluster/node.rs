@@ -217,6 +217,12 @@ impl Node {
             // that never ran had no data to lose, so skip that wait.
             command.env("RINGFENCE_FOUNDING_WAIT_MS", "0");
         }
+        if !self.settings.other.contains_key("trusted_network") {
+            // A server opens an earlier version's data only once this is chosen. A system that
+            // doesn't name a caller's user would shut the cluster's own user out.
+            let trusted = if ringfence_machine::socket_user::is_supported() { "none" } else { "all" };
+            command.env("RINGFENCE_TRUSTED_NETWORK", trusted);
+        }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         if self.lifetime == Lifetime::Detached {
             // Keep a Ctrl-C in the terminal from reaching the server.

@@ -123,12 +123,6 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The clock of {{ $labels.instance }} differs from the other members'"}
 
-      - alert: RingfenceOpen
-        expr: ringfence_alarm{kind="open"} == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations: {summary: "Strangers on the network can use {{ $labels.instance }}"}
-
       - alert: RingfenceLeaderChanges
         expr: max by (job) (changes(ringfence_raft_term[1h])) > 5
         labels: {severity: warning}

@@ -138,7 +138,6 @@ tests:
       - {series: 'ringfence_alarm{job="ringfence", instance="d", kind="other_instance"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="e", kind="unsafe_founding"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="h", kind="clock_skew"}', values: "1x60"}
-      - {series: 'ringfence_alarm{job="ringfence", instance="h", kind="open"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="quarantined"}', values: "0x60"}
       - {series: 'ringfence_recovering{job="ringfence", instance="a"}', values: "1x60"}
       - {series: 'ringfence_recovering{job="ringfence", instance="f"}', values: "1x60"}
@@ -173,11 +172,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: ringfence, instance: e, kind: unsafe_founding}
             exp_annotations: {summary: "e would found a second cluster if it lost its disk"}
-      - eval_time: 10m
-        alertname: RingfenceOpen
-        exp_alerts:
-          - exp_labels: {severity: warning, job: ringfence, instance: h, kind: open}
-            exp_annotations: {summary: "Strangers on the network can use h"}
       - eval_time: 10m
         alertname: RingfenceClockSkew
         exp_alerts:

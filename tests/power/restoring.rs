@@ -136,7 +136,6 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
         revision_jump: Some(REVISION_JUMP),
         lock_wait: Some(LOCK_WAIT),
         skips_missing: false,
-        closes: false,
     };
     recording.note(Note::Begun);
     restore::restore(backup, &data, &founding)?;

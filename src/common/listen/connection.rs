@@ -200,6 +200,14 @@ impl Connection {
         subject::whole(stream.get_ref().1.peer_certificates()?.first()?)
     }
 
+    /// Whether a caller on loopback runs as this process's user. `None` if it has closed its socket.
+    pub fn is_own_user(&self) -> Option<bool> {
+        let is_own =
+            ringfence_machine::socket_user::is_own(self.tcp().peer_addr().ok()?, self.tcp().local_addr().ok()?);
+        // After a reset, another user's new connection could have taken these addresses.
+        is_own.filter(|_| self.tcp().peer_addr().is_ok())
+    }
+
     /// The TCP socket, below any TLS.
     pub fn tcp(&self) -> &TcpStream {
         match &self.wire {

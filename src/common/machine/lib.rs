@@ -11,4 +11,5 @@ pub mod owners;
 pub mod page_cache;
 pub mod processes;
 pub mod signals;
+pub mod socket_user;
 pub mod threads;

@@ -37,15 +37,13 @@ pub enum AlarmKind {
     Repaired,
     /// This member's wall clock differs from the others', so the times in records may mislead.
     ClockSkew,
-    /// Strangers on the network can use this member, and its operator hasn't chosen that.
-    Open,
     /// The cluster was restored, and waits out the locks that its backup lacks.
     Restored,
 }
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 10] = [
         Self::Quarantined,
         Self::Differs,
         Self::NothingCommits,
@@ -55,7 +53,6 @@ impl AlarmKind {
         Self::UnsafeFounding,
         Self::Repaired,
         Self::ClockSkew,
-        Self::Open,
         Self::Restored,
     ];
 
@@ -71,7 +68,6 @@ impl AlarmKind {
             Self::UnsafeFounding => "unsafe_founding",
             Self::Repaired => "repaired",
             Self::ClockSkew => "clock_skew",
-            Self::Open => "open",
             Self::Restored => "restored",
         }
     }

@@ -57,7 +57,7 @@ mod tests;
 
 pub use membership::restored;
 pub use node::reclaim;
-pub use offline::{check, fuzzing, readdress, restore};
+pub use offline::{check, earlier_version, fuzzing, readdress, restore};
 #[cfg(madsim)]
 pub use storage::read_log;
 pub use storage::{backends as engine, disk, free_space};

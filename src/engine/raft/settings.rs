@@ -40,10 +40,10 @@ pub struct NodeSettings {
     pub peer_listen: SocketAddr,
     /// The files for mutual TLS between members; `None` disables TLS. Ignored in simulation.
     pub peer_tls: Option<TlsFiles>,
+    /// The peer port accepts only this process's user. Ignored in simulation.
+    pub peers_are_own_user: bool,
     /// This node joins an existing cluster, and never founds one.
     pub joins: bool,
-    /// Why this node must not found a cluster. It can still rejoin one that exists.
-    pub founding_refusal: Option<String>,
     /// Founders that, according to the operator, never ran and won't start soon. The remaining
     /// founders create the cluster without waiting for these.
     pub found_without: BTreeSet<u64>,
@@ -108,7 +108,7 @@ impl NodeSettings {
             peer_listen,
             peer_tls: None,
             joins: false,
-            founding_refusal: None,
+            peers_are_own_user: false,
             found_without: BTreeSet::new(),
             listens_before_founding: LISTENS_BEFORE_FOUNDING,
             data,

@@ -151,7 +151,6 @@ impl Replica {
     fn publish(&self, state: &State) {
         let InForceAnswer { rules, enforced } = state.read(&InForce).unwrap_or_default();
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
-        // Last, because a new cluster's callers wait for the id, and must then find its rules.
         self.instance.store(state.instance(), Ordering::Release);
     }
 

@@ -33,6 +33,9 @@ pub enum ServiceError {
         caller(.principal)
     )]
     Forbidden { principal: String, what: String },
+    /// Roles are off, and the caller's port doesn't serve it. Nothing was done.
+    #[error("this caller may not use this port: {0}")]
+    Closed(String),
     /// The caller's credentials are invalid: a bad token, or a wrong password. Nothing was done.
     #[error("{0}")]
     Unidentified(Cow<'static, str>),
@@ -61,6 +64,11 @@ fn caller(principal: &str) -> &str {
 }
 
 impl ServiceError {
+    /// Whether the roles or the port have refused the caller.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Forbidden { .. } | Self::Closed(_))
+    }
+
     /// Whether the request may have been applied, or may still be applied later.
     pub fn may_be_done(&self) -> bool {
         matches!(self, Self::Write(WriteError::Unknown | WriteError::Stopping))

@@ -66,7 +66,6 @@ pub use calls::session_pool::SessionPool;
 pub use calls::users::Standing;
 pub use calls::write_effect::Underway;
 pub use calls::write_path::{InOrder, RETRY_AFTER_RESTORE_MS};
-pub use cluster::exposure::Exposure;
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};

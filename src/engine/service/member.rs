@@ -148,11 +148,8 @@ impl Member {
     }
 
     /// Runs a check of the local state. If the check fails, catches up with the cluster and runs
-    /// the check again. In a new cluster, it waits for the entry that may turn roles on.
+    /// the check again.
     pub(crate) async fn confirm<T>(&self, check: impl Fn() -> Result<T, ServiceError>) -> Result<T, ServiceError> {
-        if self.replica.is_new() {
-            self.proposer.opened().await?;
-        }
         if let Ok(passed) = check() {
             return Ok(passed);
         }

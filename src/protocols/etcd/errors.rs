@@ -105,6 +105,10 @@ pub fn status(error: ServiceError) -> Status {
         // connected before access control was turned on, and so have no token yet.
         ServiceError::Forbidden { principal, .. } if principal.is_empty() => USER_EMPTY.into(),
         ServiceError::Forbidden { .. } => FORBIDDEN.into(),
+        error @ ServiceError::Closed(_) => {
+            let EtcdError(code, text) = FORBIDDEN;
+            own(code, format!("{text}: {error}"))
+        }
         ServiceError::Apart(why) => {
             let EtcdError(code, text) = NO_LEADER;
             own(code, format!("{text}: {why}"))

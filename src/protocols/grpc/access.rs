@@ -152,8 +152,7 @@ impl access_server::Access for Frontend {
     }
 
     async fn enforce(&self, request: Request<v1::AccessEnforceRequest>) -> Reply<v1::AccessChangeResponse> {
-        let enforced = request.into_inner().enforced;
-        self.change(|_| Ok(AccessChange::Enforce(enforced))).await
+        self.changed(self.service.enforce_rules(request.into_inner().enforced).await)
     }
 }
 

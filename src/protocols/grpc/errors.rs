@@ -248,7 +248,9 @@ pub fn status(error: ServiceError) -> Status {
         ServiceError::Apart(_) => {
             Fault::new(Code::Unavailable, "NO_LEADER", message).with("retry_after_ms", 100).status()
         }
-        ServiceError::Forbidden { .. } => Fault::new(Code::PermissionDenied, "FORBIDDEN", message).status(),
+        ServiceError::Forbidden { .. } | ServiceError::Closed(_) => {
+            Fault::new(Code::PermissionDenied, "FORBIDDEN", message).status()
+        }
         ServiceError::Unidentified(_) => Fault::new(Code::Unauthenticated, "UNIDENTIFIED", message).status(),
         ServiceError::Bounded { retry_after_ms, .. } => {
             Fault::new(Code::ResourceExhausted, "OVERLOADED", message).with("retry_after_ms", retry_after_ms).status()

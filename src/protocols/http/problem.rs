@@ -143,7 +143,9 @@ impl From<ServiceError> for Problem {
             ServiceError::Write(error) => error.into(),
             ServiceError::Read(error) => error.into(),
             ServiceError::Apart(_) => Self::new(StatusCode::SERVICE_UNAVAILABLE, "NO_LEADER", detail),
-            ServiceError::Forbidden { .. } => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", detail),
+            ServiceError::Forbidden { .. } | ServiceError::Closed(_) => {
+                Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", detail)
+            }
             ServiceError::Unidentified(_) => Self::new(StatusCode::UNAUTHORIZED, "UNIDENTIFIED", detail),
             ServiceError::Bounded { .. } => Self::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail),
             ServiceError::Full { .. } => Self::new(StatusCode::INSUFFICIENT_STORAGE, "STATE_FULL", detail),

@@ -73,7 +73,7 @@ impl From<ServiceError> for Failure {
             | ServiceError::Read(_)
             | ServiceError::Apart(_) => loading(&error),
             ServiceError::Forbidden { principal, .. } if principal.is_empty() => NO_LOGIN,
-            ServiceError::Forbidden { .. } => Error::new(format!("NOPERM {error}")),
+            _ if error.is_forbidden() => Error::new(format!("NOPERM {error}")),
             ServiceError::Unidentified(_) => {
                 Error::fixed("NOAUTH Authentication required. The user's password has changed, or the user is gone")
             }

@@ -188,7 +188,9 @@ impl Form {
         let TreeReply { revision, results } = match reply {
             Ok(Reply::Tree(reply)) => reply,
             Ok(_) => return (0, Ok(Response::Empty)),
-            Err(ServiceError::Forbidden { .. } | ServiceError::Unidentified(_)) => return (0, Err(code::NO_AUTH)),
+            Err(ServiceError::Forbidden { .. } | ServiceError::Closed(_) | ServiceError::Unidentified(_)) => {
+                return (0, Err(code::NO_AUTH));
+            }
             // Use the generic system error: Java clients throw on codes that they don't know, such
             // as the code for exceeded quotas.
             Err(_) => return (0, Err(code::SYSTEM)),

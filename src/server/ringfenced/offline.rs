@@ -45,7 +45,6 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         revision_jump: matches.get_one("revision-jump").copied(),
         lock_wait: matches.get_one("lock-wait").copied(),
         skips_missing: matches.get_flag("skip-missing"),
-        closes: settings.exposure().clients.is_some(),
     };
     report_damage_behind_panics();
     match restore::restore(file, directory, &founding).inspect(warn) {
@@ -63,14 +62,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn warn(Restored { backup, missing, was_closed, .. }: &Restored) {
-    if *was_closed {
-        eprintln!(
-            "ringfenced: warning: roles are on in the new cluster, because other machines can reach it. They were off in \
-             the backup. With a member's machine token, add an admin (`ringfence access on --admin NAME`), or open the \
-             cluster (`ringfence access off`, and trusted_network = \"all\")"
-        );
-    }
+fn warn(Restored { backup, missing, .. }: &Restored) {
     if !missing.is_empty() {
         eprintln!("ringfenced: warning: writes are missing from the restored state, because {missing}");
     }
@@ -134,7 +126,6 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "keys": restored.keys,
         "sessions": restored.sessions,
         "lock_wait_ms": restored.lock_wait.as_millis(),
-        "closed": restored.was_closed,
         "backup_cluster": restored.backup.cluster_name,
         "backup_cluster_id": format!("{:016x}", restored.backup.cluster),
         "backup_revision": restored.backup.revision,

@@ -4,7 +4,7 @@ use std::{
     io::IsTerminal,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use ringfence_input::typed;
@@ -35,7 +35,7 @@ use tokio::{
 
 use crate::{
     documents,
-    exit::{CANNOT_GO_ON, CANNOT_START},
+    exit::{CANNOT_GO_ON, CANNOT_START, WRONG_CONFIGURATION},
     logs, offline,
     output::{complain, inform, say, wrong_configuration},
 };
@@ -212,7 +212,11 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals, expected: &mut Option<
         Err(StartError::Node(Unmounted(_))) => return Next::Restart,
         Err(error) => {
             report_error(settings, &format!("can't start: {error}"));
-            return if error.is_full() { Next::AwaitSpace } else { Next::Exit(CANNOT_START.into()) };
+            return match error {
+                StartError::WasOpen(_) => Next::Exit(WRONG_CONFIGURATION.into()),
+                _ if error.is_full() => Next::AwaitSpace,
+                _ => Next::Exit(CANNOT_START.into()),
+            };
         }
     };
     // Release the memory used to read or replay the state.
@@ -299,30 +303,14 @@ async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible 
     ));
     let until = if loaded.temporary.is_some() { ", until it stops" } else { "" };
     inform(&format!("its data are in {}{until}", data_dir(settings)));
-    report_exposure(server, settings).await;
+    report_ports(server, settings);
     std::future::pending().await
 }
 
 /// Tells the operator what other machines can do here, and what is left to choose.
-async fn report_exposure(server: &Server, settings: &Settings) {
-    let replica = server.replica();
-    // A new cluster closes with the entry that gives it its instance id.
-    while replica.is_new() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let is_enforced = replica.rules().enforced;
-    if let Some(alarm) = settings.exposure().alarm(is_enforced, SystemTime::now()) {
-        tracing::warn!(alarm = alarm.kind.name(), "{}", alarm.message);
-    }
-    if server.awaits_first_admin() {
-        let token = format!("{}/.machine-token", data_dir(settings));
-        let own = settings.members.iter().find(|member| member.id == settings.node.id);
-        let address = own.map_or_else(|| server.address().to_string(), |own| own.client_address.clone());
-        let tls = if settings.client_tls.is_some() { " --cacert CA_FILE" } else { "" };
-        tracing::warn!(
-            "the cluster is closed; add its first admin: ringfence --endpoints {address}{tls} --credentials {token} access \
-             on --admin NAME"
-        );
+fn report_ports(server: &Server, settings: &Settings) {
+    if let Some(why) = server.closed_port() {
+        tracing::warn!(data_dir = %data_dir(settings), "{why}");
     }
     let address = server.address();
     if settings.client_tls.is_none() && !address.ip().is_loopback() {

@@ -11,7 +11,8 @@ const TOKEN: &str = "token";
 /// Returns the service for a connection's requests that have no token.
 pub fn connected(callers: &Callers, connection: &Connection) -> Service {
     let address = connection.tcp().peer_addr().ok().map(|address| address.ip());
-    callers.connected(address, connection.certificate_name().as_ref().map(|name| &*name.0))
+    let name = connection.certificate_name();
+    callers.connected(address, name.as_ref().map(|name| &*name.0), || connection.is_own_user() == Some(true))
 }
 
 /// Returns the function that attaches the caller's `Service` to each HTTP request of a connection.

@@ -5,7 +5,9 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::{BoxFuture, join_all};
 use ringfence_listen::Incoming;
 use ringfence_replica::Stopping;
-use ringfence_service::{Callers, members::Members, readiness::Readiness, status::AccountSlot};
+use ringfence_service::{
+    Callers, authorization::Audience, members::Members, readiness::Readiness, status::AccountSlot,
+};
 use tokio::{task::JoinHandle, time::timeout};
 
 use crate::config::Settings;
@@ -20,6 +22,16 @@ pub struct Port {
     pub address: Option<SocketAddr>,
     /// The port's kind, with the function that serves it.
     pub serves: Serves,
+}
+
+impl Port {
+    /// Returns the callers that this port serves while roles are off.
+    pub fn audience(&self, settings: &Settings) -> Audience {
+        match (&self.serves, self.address) {
+            (Serves::Protocol(_, tls), Some(address)) => settings.client_audience(address, tls.is_some()),
+            _ => Audience::Everybody,
+        }
+    }
 }
 
 /// The two kinds of ports.
@@ -44,8 +56,9 @@ pub type Tls = ringfence_tls::Acceptor;
 pub type Tls = std::convert::Infallible;
 
 /// The parts of a started member that are needed to serve a port.
+#[derive(Clone)]
 pub struct Backend<'a> {
-    /// Authenticates callers, and gives each one a `Service` that acts for that caller.
+    /// Authenticates the port's callers, and gives each one a `Service` that acts for that caller.
     pub callers: Callers,
     /// The cluster's members.
     pub members: Members,
@@ -64,7 +77,7 @@ pub struct Backend<'a> {
 /// The open ports of a server that is starting.
 #[derive(Default)]
 pub struct Ports {
-    unserved: Vec<(Incoming, Serve)>,
+    unserved: Vec<(Incoming, Serve, Audience)>,
     monitoring: Monitoring,
 }
 
@@ -73,19 +86,29 @@ impl Ports {
     ///
     /// # Errors
     /// The address is in use, forbidden, or not this machine's.
-    pub async fn open(&mut self, address: SocketAddr, serves: Serves, account: &AccountSlot) -> io::Result<SocketAddr> {
+    pub async fn open(
+        &mut self,
+        address: SocketAddr,
+        serves: Serves,
+        audience: Audience,
+        account: &AccountSlot,
+    ) -> io::Result<SocketAddr> {
         match serves {
             Serves::Monitoring(serve) => self.monitoring.0.push(serve(address, account.clone()).await?),
             #[cfg(madsim)]
-            Serves::Protocol(serve, _) => self.unserved.push((Incoming::bind(address).await?, serve)),
+            Serves::Protocol(serve, _) => self.unserved.push((Incoming::bind(address).await?, serve, audience)),
             #[cfg(not(madsim))]
             Serves::Protocol(serve, tls) => {
                 let mut incoming = Incoming::bind(address, ringfence_listen::PortKind::Clients).await?;
-                if let Some((first, _)) = self.unserved.first() {
+                if let Some((first, ..)) = self.unserved.first() {
                     incoming.share_limit(first);
                 }
                 let chosen = incoming.address()?;
-                self.unserved.push((if let Some(tls) = tls { incoming.with_tls(tls) } else { incoming }, serve));
+                self.unserved.push((
+                    if let Some(tls) = tls { incoming.with_tls(tls) } else { incoming },
+                    serve,
+                    audience,
+                ));
                 return Ok(chosen);
             }
         }
@@ -95,7 +118,10 @@ impl Ports {
     /// Starts serving each protocol's port.
     pub fn serve(mut self, backend: &Backend<'_>) -> (Serving, Monitoring) {
         let closing = Stopping::new();
-        let tasks = self.unserved.drain(..).map(|(port, serve)| tokio::spawn(serve(port, backend, closing.clone())));
+        let tasks = self.unserved.drain(..).map(|(port, serve, audience)| {
+            let backend = Backend { callers: backend.callers.of_port(audience), ..backend.clone() };
+            tokio::spawn(serve(port, &backend, closing.clone()))
+        });
         (Serving { tasks: tasks.collect(), closing }, self.monitoring)
     }
 }

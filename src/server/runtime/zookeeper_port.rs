@@ -22,7 +22,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
             let name = name.as_ref().map(|name| &*name.0);
             let subject = connection.certificate_subject();
             let certificate = subject.map(|subject| Certificate { subject, name: name.unwrap_or_default().to_owned() });
-            let service = callers.connected(Some(address.ip()), name);
+            let service = crate::callers::connected(&callers, &connection);
             ringfence_replica::spawn(ringfence_zookeeper::serve(
                 frontend.clone(),
                 service,

@@ -20,13 +20,15 @@ NATIVE, ARM = (Path(word) for word in sys.argv[1:3])
 PROGRAMS = [NATIVE, ARM, ARM]
 # Enough for a snapshot.
 WRITES = 120
+# The emulator doesn't name the users of callers on loopback.
+TRUSTED = "--trusted-network=all"
 
 
 class Mixed(Members):
     def command(self, member: int) -> list[str]:
         # A restore needs another name than its backup has.
         _, *flags = (word.replace("=suite", "=mixed") for word in super().command(member))
-        return [str(PROGRAMS[member] / "ringfenced"), *flags]
+        return [str(PROGRAMS[member] / "ringfenced"), *flags, TRUSTED]
 
     def at(self, member: int, *words: str | Path) -> str:
         """Calls one member, with the command line of its architecture."""
@@ -72,6 +74,7 @@ def restore(backup: Path, programs: Path, cleanups: ExitStack) -> Members:
     directory = backup.with_suffix("")
     directory.mkdir()
     restored = Members(directory, 1, cleanups, str(programs / "ringfenced"))
+    restored.flags.append(TRUSTED)
     program, *flags = (word for word in restored.command(0) if word != "--stop-with-stdin")
     output(program, "restore", backup, "--lock-wait=0", *flags, env=restored.environment)
     restored.start()

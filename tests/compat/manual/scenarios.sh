@@ -239,14 +239,14 @@ if-you-are-locked-out() {
     ringfence user list
 }
 
-a-new-cluster-is-closed() {
+who-may-use-a-port() {
     host=rf1.example.net
     cp "$MACHINES/$host/var/lib/ringfence/.machine-token" machine.token
     {
-        quote a-new-cluster-is-closed "access on" NAME=bob 'THAT_MEMBER=$host:7601' DATA_DIR/.machine-token=machine.token
+        quote who-may-use-a-port "access on" NAME=bob 'THAT_MEMBER=$host:7601' DATA_DIR/.machine-token=machine.token
     } <alice.password
     ringfence can bob admin
-    quote a-new-cluster-is-closed "access off"
+    quote who-may-use-a-port "access off"
     prints "not enforced" ringfence access status
     ringfence access on
 }

@@ -99,10 +99,6 @@ impl Founder {
             let others = self.ask_others().await;
             round += 1;
             let pause = match next(participation.stage(), participation.contacted_by().is_some(), &others) {
-                Next::Found if settings.founding_refusal.is_some() => {
-                    participation.set_waits_for(settings.founding_refusal.clone().unwrap_or_default());
-                    LONG_PAUSE
-                }
                 Next::Found => {
                     if !self.found().await {
                         return;

@@ -1,6 +1,10 @@
 //! Opens the real peer port. The simulation replaces this file with `simulated.rs`.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, Once},
+};
 
 use futures::{Stream, StreamExt, future};
 use ringfence_listen::{BetweenMembers, Connection, Incoming, PortKind};
@@ -52,6 +56,7 @@ fn beside_http(
     incoming.filter_map(move |connection| {
         while links.try_join_next().is_some() {}
         future::ready(match connection {
+            Ok(stranger) if service.parts.settings.peers_are_own_user && !is_member(&stranger) => None,
             Ok(link) if link.is_link() => {
                 links.spawn(serve(link, service.clone()));
                 None
@@ -59,4 +64,19 @@ fn beside_http(
             other => Some(other),
         })
     })
+}
+
+/// Whether a caller on loopback runs as this member's user. Any other could pass as a member.
+fn is_member(connection: &Connection) -> bool {
+    static WARNING: Once = Once::new();
+    let is_own_user = connection.is_own_user();
+    if is_own_user == Some(false) {
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "the peer port has refused another user of this machine. If members run as several users, or behind a \
+                 proxy, set peer_tls_cert, peer_tls_key and peer_tls_ca, or trusted_network = \"peers\""
+            );
+        });
+    }
+    is_own_user == Some(true)
 }

@@ -6,7 +6,7 @@ use super::service::{Service, Shared};
 use crate::{
     access::{
         audit::{Audit, Trail},
-        authorization::Principal,
+        authorization::{Audience, Origin, Principal},
         identity::Identities,
         quotas::Bounds,
     },
@@ -35,15 +35,32 @@ impl Callers {
         })
     }
 
-    /// The service for this member's own requests. It has neither credentials nor an address.
+    /// Returns the factory for a port's callers.
+    #[must_use]
+    pub fn of_port(&self, audience: Audience) -> Self {
+        let principal = Principal::default().at(Origin { address: None, outside: audience });
+        Self(Service { principal, ..self.0.clone() })
+    }
+
+    /// The service for a caller that has neither credentials nor an address, as this member itself.
+    /// A port's factory takes that caller for a stranger.
     pub fn anonymous(&self) -> &Service {
         &self.0
     }
 
     /// Returns the service for a new connection's requests that have no token. `certificate` is the
-    /// name in the client's verified certificate.
-    pub fn connected(&self, address: Option<IpAddr>, certificate: Option<&str>) -> Service {
-        let principal = self.0.identities().identify(None, certificate).at(address);
+    /// name in the client's verified certificate. `is_own_user` is called only if that matters.
+    pub fn connected(
+        &self,
+        address: Option<IpAddr>,
+        certificate: Option<&str>,
+        is_own_user: impl FnOnce() -> bool,
+    ) -> Service {
+        let outside = match self.0.principal.origin().outside {
+            Audience::OwnUser if is_own_user() => Audience::Everybody,
+            audience => audience,
+        };
+        let principal = self.0.identities().identify(None, certificate).at(Origin { address, outside });
         Service { principal, ..self.0.clone() }.with_own_meter()
     }
 
@@ -113,9 +130,9 @@ impl Service {
         self.member().catch_up().await.map(|()| self.as_user(&user))
     }
 
-    /// Returns a service for another identity at the same address, as after a login.
+    /// Returns a service for another identity on the same connection, as after a login.
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
-        let principal = principal.at(self.principal.address());
+        let principal = principal.at(self.principal.origin());
         let meter = self.meter.clone();
         Self { shared: self.shared.clone(), principal, meter, counts: true, urgency: Urgency::Window, client: None }
     }

@@ -132,7 +132,7 @@ impl Service {
             }
         }
         let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
-        let caller = Principal::named(&*user.name).at(self.principal().address()).in_trace(trace);
+        let caller = Principal::named(&*user.name).at(self.principal().origin()).in_trace(trace);
         self.audit().record_refusal(&caller, &wrong);
         Err(wrong)
     }

@@ -131,7 +131,8 @@ impl Service {
         Box::pin(async move {
             self.taking_part().await?;
             loop {
-                let rules = member.replica.rules();
+                let entered = member.confirm(|| authorization::enter(&member.replica, &self.principal)).await;
+                let rules = self.audited(entered)?;
                 if rules.enforced {
                     self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
                 }
@@ -204,7 +205,7 @@ impl Service {
     pub(crate) fn look_again<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
         let (member, principal) = (self.member(), &self.principal);
         let answer = member.read(query);
-        if member.replica.rules().enforced {
+        if self.audited(authorization::enter(&member.replica, principal))?.enforced {
             self.audited(principal.authorize_despite_expiry(&member.replica, &query.needs()))?;
         }
         Ok(answer?)

@@ -9,7 +9,7 @@ use ringfence_core::{
 use super::write_path::last_reply;
 use crate::{
     Header, Service, ServiceError,
-    access::authorization::{self, Need, Principal},
+    access::authorization::{self, Audience, Need, Origin, Principal},
     errors::Result,
 };
 
@@ -95,11 +95,24 @@ impl Service {
         self.change_rules(vec![Need::Admin], &change).await
     }
 
+    /// Turns enforcement on or off. An admin who has logged in may turn it on through any port,
+    /// because those very rules let it in.
+    pub async fn enforce_rules(&self, enforced: bool) -> Result<u64> {
+        self.member().catch_up().await?;
+        let (replica, mut service) = (&self.member().replica, self.clone());
+        let caller = self.principal();
+        if enforced && !caller.name().is_empty() && caller.authorize(replica, &[Need::Admin]).is_ok() {
+            service.principal = caller.clone().at(Origin { outside: Audience::Everybody, ..caller.origin() });
+        }
+        service.change_access(|_| Ok(AccessChange::Enforce(enforced))).await
+    }
+
     /// Turns enforcement on, acting as the user `admin`. This serves protocols whose clients can't
     /// log in before rules are enforced. If rules are already enforced, the caller acts as itself.
     pub async fn enforce_rules_as(&self, admin: &str) -> Result<u64> {
         let principal = if self.enforces_rules().await? { self.principal().clone() } else { Principal::named(admin) };
-        self.for_principal(principal).change_access(|_| Ok(AccessChange::Enforce(true))).await
+        self.administer().await?;
+        self.for_principal(principal).enforce_rules(true).await
     }
 
     pub(super) fn change_rules<'a>(&'a self, needs: Vec<Need>, change: &'a Change<'a>) -> BoxFuture<'a, Result<u64>> {

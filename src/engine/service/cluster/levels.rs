@@ -1,6 +1,6 @@
 //! Raises the cluster's feature level when all members support a higher one, and assigns a random
-//! instance id to a new cluster. The same entry turns roles on if strangers can reach a founder.
-//! A restored cluster gets its id, and so serves, once most of its members are voters.
+//! instance id to a new cluster. A restored cluster gets its id, and so serves, once most of its
+//! members are voters.
 //!
 //! While the leader supports a higher level than the cluster uses, the leader polls the members for
 //! their levels. All members must answer, including learners, because a silent member may run an
@@ -13,16 +13,14 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use ringfence_consensus::{AlarmKind, Membership};
+use ringfence_consensus::Membership;
 use ringfence_core::{
     Command, Revision,
-    access::AccessChange,
-    levels::{LEVEL_ACCESS, LEVEL_CALLS, LEVEL_INSTANCE},
+    levels::{LEVEL_CALLS, LEVEL_INSTANCE},
 };
 use ringfence_replica::{Replica, Stopping};
 use tokio::time::{Instant, sleep};
 
-use super::{alarms, exposure::Exposure};
 use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 
 /// Writes and linearizable reads wait until this member has applied this level.
@@ -35,8 +33,7 @@ const POLL_EVERY: Duration = Duration::from_secs(2);
 const POLL_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
 /// How long the leader of a new cluster waits for a silent founder, before it begins at
-/// [`LEVEL_SERVED_MIN`]. If strangers can reach a member that answers, it waits without a limit,
-/// because closing needs a higher level.
+/// [`LEVEL_SERVED_MIN`].
 const FOUNDER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// How a new cluster begins.
@@ -45,16 +42,6 @@ pub struct Beginning {
     pub never_ran: BTreeSet<u64>,
     /// Reads the first revision from the clock.
     pub first_revision: Option<fn() -> Revision>,
-    /// This member's ports.
-    pub exposure: Exposure,
-}
-
-/// A summary of the members' answers.
-struct Common {
-    /// The highest level that all support; `None` if a required member is silent.
-    level: Option<u32>,
-    /// Strangers can reach one of them.
-    is_exposed: bool,
 }
 
 /// Returns the task that raises the level. It holds back clients' writes until the cluster has its
@@ -108,8 +95,9 @@ pub(super) async fn until_served(node: &dyn Membership, replica: &Replica) {
 }
 
 async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, beginning: &Beginning) {
-    let Beginning { never_ran, first_revision, exposure } = beginning;
-    let (mut seen, mut has_warned, mut polled_since) = (node.leadership(), false, None);
+    let Beginning { never_ran, first_revision } = beginning;
+    let mut seen = node.leadership();
+    let mut polled_since = None;
     loop {
         let is_urgent = replica.is_new() || replica.level() < level_min(node);
         tokio::select! {
@@ -122,28 +110,19 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
         if !seen.is_me || awaits_voters(node, replica) {
             continue;
         }
-        let (level, is_new) = (replica.level(), replica.is_new());
+        let level = replica.level();
         // Earlier versions served at level 0 beside a silent founder.
         let is_founding = level == 0 && replica.revision() == 0;
         let since = *polled_since.get_or_insert_with(Instant::now);
-        let answers = match level >= node.level() || (level < level_min(node) && !is_founding) {
-            true => Common { level: None, is_exposed: false },
+        let supported = match level >= node.level() || (level < level_min(node) && !is_founding) {
+            true => None,
             false => common(node, |id| is_founding && never_ran.contains(&id)).await,
         };
-        // A restored cluster is new too, and its restore may have been given other addresses.
-        let can_close = is_founding || (level >= LEVEL_ACCESS && is_new && !replica.rules().enforced);
-        let closes = can_close && (answers.is_exposed || exposure.clients.is_some());
-        let common = match answers.level {
+        let common = match supported {
             Some(common) => common,
-            None if is_founding && (closes || since.elapsed() < FOUNDER_PATIENCE) => continue,
+            None if is_founding && since.elapsed() < FOUNDER_PATIENCE => continue,
             None => level.max(level_min(node)),
         };
-        if closes && common < LEVEL_ACCESS {
-            if !std::mem::replace(&mut has_warned, true) {
-                tracing::error!("a new cluster begins closed, and a founder is too old for that: upgrade it");
-            }
-            continue;
-        }
         // All go into one entry, so that a new cluster's first client finds the final level.
         let (mut requests, mut reached) = (Vec::new(), level);
         if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
@@ -155,7 +134,6 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
         if common > reached {
             requests.push(Command::RaiseLevel { level: common }.into());
         }
-        requests.extend(closes.then(|| Command::ChangeAccess(AccessChange::Enforce(true)).into()));
         if common > level {
             tracing::info!(from = level, to = common, "raising the cluster's feature level");
         }
@@ -166,13 +144,13 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
     }
 }
 
-/// Asks the other members.
-async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Common {
+/// Asks the other members for the highest level that all support; `None` if a required one is silent.
+async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<u32> {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);
     let mut answers: FuturesUnordered<_> =
         others.map(|other| async move { (other.id, node.forward_status(other.id, STATUS_TIMEOUT).await) }).collect();
-    let mut common = Common { level: Some(node.level()), is_exposed: false };
+    let mut common = Some(node.level());
     while let Some((id, answer)) = answers.next().await {
         if answer.is_err() && is_optional(id) {
             continue;
@@ -181,8 +159,7 @@ async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Com
         ringfence_probes::plant!(LevelRaisedTooEarly if answer.is_err() => continue);
         // A member that is still starting reports no level.
         let status = answer.ok().filter(|status| status.level > 0);
-        common.level = common.level.zip(status.as_ref()).map(|(level, status)| level.min(status.level));
-        common.is_exposed |= status.is_some_and(|status| alarms::has(&status, AlarmKind::Open));
+        common = common.zip(status).map(|(level, status)| level.min(status.level));
     }
     common
 }

@@ -2,7 +2,6 @@
 
 pub mod alarms;
 mod clocks;
-pub mod exposure;
 #[cfg(test)]
 mod level_tests;
 pub mod levels;

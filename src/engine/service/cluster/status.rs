@@ -19,7 +19,6 @@ use tokio::time::Instant;
 pub use super::clocks::Clocks;
 use super::{
     alarms,
-    exposure::Exposure,
     readiness::{NotReady, Readiness},
 };
 use crate::{access::quotas::Bounds, limits::state_bound::StateBound, telemetry::jobs::LastSuccesses};
@@ -34,7 +33,6 @@ pub struct Account {
     pub bound: StateBound,
     pub bounds: Bounds,
     pub clocks: Clocks,
-    pub exposure: Exposure,
     pub jobs: LastSuccesses,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
@@ -63,8 +61,7 @@ impl Account {
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
         let started = SystemTime::now() - self.started.elapsed();
-        let open = self.exposure.alarm(self.replica.rules().enforced, started);
-        let own_alarms = self.clocks.alarm().into_iter().chain(open).chain(restore_wait(&state, started));
+        let own_alarms = self.clocks.alarm().into_iter().chain(restore_wait(&state, started));
         let report = v1::MemberStatus {
             member: Some(member(own)),
             reachable: true,

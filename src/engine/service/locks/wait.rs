@@ -225,7 +225,7 @@ impl<'a> Wait<'a> {
     /// claims may still be queued.
     fn must_withdraw(&self, error: &ServiceError) -> bool {
         let is_final = match error {
-            ServiceError::Forbidden { .. } | ServiceError::WaitTimeout => return true,
+            ServiceError::Forbidden { .. } | ServiceError::Closed(_) | ServiceError::WaitTimeout => return true,
             ServiceError::Write(error) => matches!(error, WriteError::StateFull { .. }),
             ServiceError::Read(_)
             | ServiceError::Apart(_)

@@ -96,8 +96,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let in_use = own.state_memory_bytes.max(1);
         let on_disk = own.disk_bytes.max(in_use);
         // etcd's tools take a member with any error for broken.
-        let harmless =
-            [AlarmKind::ClockSkew, AlarmKind::Repaired, AlarmKind::Open, AlarmKind::Restored].map(AlarmKind::name);
+        let harmless = [AlarmKind::ClockSkew, AlarmKind::Repaired, AlarmKind::Restored].map(AlarmKind::name);
         let alarms = own.alarms.iter().filter(|alarm| !harmless.contains(&alarm.kind.as_str()));
         let leaderless = (own.leader == 0).then(|| Status::from(errors::NO_LEADER).message().to_owned());
         Ok(Response::new(pb::StatusResponse {

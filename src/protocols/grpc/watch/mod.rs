@@ -371,7 +371,7 @@ impl Session {
         ringfence_probes::plant!(RefusedLoginLooksLikeOutage => let opened = opened.map_err(as_outage));
         let opened = opened.map_err(|error| match error {
             ServiceError::Unidentified(_) => NotCreated::Login(errors::status(error)),
-            ServiceError::Forbidden { .. } => canceled(Reason::Invalid, &error.to_string(), 0).into(),
+            _ if error.is_forbidden() => canceled(Reason::Invalid, &error.to_string(), 0).into(),
             error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision).into(),
         })?;
         let start_revision = opened.next_revision();

@@ -135,7 +135,6 @@ fn alarm(id: u64, alarm: &Alarm) -> Trouble {
         Some(AlarmKind::OtherInstance) => (Warning, format!("Node {id} met another cluster of the same name")),
         Some(AlarmKind::UnsafeFounding) => (Warning, format!("Node {id} could found a second cluster")),
         Some(AlarmKind::ClockSkew) => (Warning, format!("The clock of node {id} differs from the others'")),
-        Some(AlarmKind::Open) => (Warning, format!("Node {id} is open to strangers")),
         Some(AlarmKind::Restored) => (Warning, format!("Node {id} grants no locks yet after a restore")),
         None => (Critical, format!("Node {id} raises an alarm: {}", alarm.kind)),
     };

@@ -32,6 +32,9 @@ pub fn next_step(error: &Error) -> &'static str {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
         Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows the valid values",
+        Error::Refused { message, .. } if message.contains("may not use this port") => {
+            "on the member's machine, add --credentials DATA_DIR/.machine-token"
+        }
         Error::Refused { reason, message, .. } if reason == "INVALID_ARGUMENT" && is_forbidden_watch(message) => ROLES,
         Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
             "write the node with a ZooKeeper client, or use a key outside zk/"

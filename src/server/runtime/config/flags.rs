@@ -106,6 +106,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         found_alone(&mut values, Origin::Dev);
     }
     let mut settings = Settings::from_values(&values)?;
+    settings.check_peer_port()?;
     if dev {
         settings.first_revision = Some(revision_for_dev);
     } else if listens_beyond_loopback(&settings) {

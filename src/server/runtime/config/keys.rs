@@ -41,7 +41,7 @@ pub const KEYS: &[Key] = &[
     key(
         "trusted_network",
         "none|peers|all",
-        "Who is trusted beyond loopback: \"peers\" allows a peer port without TLS, and \"all\" also leaves roles off",
+        "Callers that need prove nothing: \"peers\" on the peer port, or \"all\" on every port while roles are off",
     ),
     key("client_tls_cert", "FILE", "Certificate of the client port (PEM); if set, the port requires TLS"),
     key("client_tls_key", "FILE", "Private key for client_tls_cert (PEM)"),

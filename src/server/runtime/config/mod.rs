@@ -11,10 +11,10 @@
 //! - [`show`] prints the settings as text.
 
 mod arguments;
+mod audience;
 pub mod collector;
 pub mod dev_data;
 mod error;
-mod exposure;
 pub mod flags;
 mod free_ports;
 mod jwt;

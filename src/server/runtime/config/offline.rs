@@ -45,9 +45,6 @@ Locks that were taken after the backup may still be held. So the new cluster acc
 a holder has had, plus 5s, and for at least 60s. For a TTL above 5m you must choose that time with --lock-wait. Give every member the
 same one.
 
-Like any new cluster, it begins closed if other machines can reach a client port without a certificate: roles are on, even if the
-backup's were off. Set trusted_network = \"all\" to keep them off.
-
 FILE may also be a snapshot from `etcdctl snapshot save`, taken from Ringfence or from etcd. Users restored from etcd need new passwords.
 
 Examples:
@@ -194,13 +191,10 @@ pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<Stri
     let mut values = without_tls(&given);
     arguments::found_alone(&mut values, Origin::Default);
     let mut settings = Settings::from_values(&values)?;
-    // The files' names are enough to tell which ports are exposed.
+    // The files' names are enough to tell whether the peer port is protected.
     let mut reader = Reader::new(&given);
-    settings.client_tls = reader.tls("client", false);
     settings.node.peer_tls = reader.tls("peer", true);
-    if let Some(refusal) = settings.exposure().refusal() {
-        return Err(ConfigError::new(refusal));
-    }
+    settings.check_peer_port()?;
     if !settings.node.found_without.is_empty() {
         return Err(ConfigError::new(
             "found_without is set; remove it on all members: a restored cluster doesn't wait for founders, and the setting could let \

@@ -47,6 +47,9 @@ pub struct Settings {
     pub client_tls: Option<TlsFiles>,
     /// The callers that need prove nothing.
     pub trusted_network: TrustedNetwork,
+    /// Whether `trusted_network` is `"none"` by choice, and not by default. The operator then expects
+    /// a port on loopback to refuse other users.
+    pub has_chosen_none: bool,
     /// An external JWT issuer whose tokens are accepted in addition to the cluster's own tokens.
     /// Ignored in simulation.
     pub jwt: Option<JwtSettings>,
@@ -117,6 +120,7 @@ impl Settings {
             client_listen,
             client_tls: None,
             trusted_network: TrustedNetwork::None,
+            has_chosen_none: true,
             jwt: None,
             metrics_listen: None,
             http_names: Vec::new(),
@@ -174,9 +178,9 @@ impl Settings {
         let peer_address = reader.address("peer_address");
         settings.client_tls = reader.tls("client", false);
         settings.node.peer_tls = reader.tls("peer", true);
-        settings.trusted_network = reader
-            .parsed("trusted_network", "\"none\", \"peers\" or \"all\"", TrustedNetwork::parse)
-            .unwrap_or_default();
+        let trusted = reader.parsed("trusted_network", "\"none\", \"peers\" or \"all\"", TrustedNetwork::parse);
+        settings.trusted_network = trusted.unwrap_or_default();
+        settings.has_chosen_none = trusted == Some(TrustedNetwork::None);
         settings.jwt = super::jwt::read(reader);
         settings.metrics_listen = reader.listen("metrics_listen");
         settings.http_names = reader.names("http_names").unwrap_or_default();

@@ -392,6 +392,7 @@ fn a_cluster_beyond_loopback_begins_at_the_clock_of_restores() {
     let first_revision = |key: &str, host: &str| {
         let port = format!("--{key}-listen={host}:7699");
         let lone = ["--cluster=c", "--node-id=1", "--data-dir=d", "--members=1=a:7601/a:7611", &port];
+        let lone = [&lone[..], &["--trusted-network=peers"]].concat();
         let ports = [("RINGFENCE_CLIENT_LISTEN", "127.0.0.1:7601"), ("RINGFENCE_PEER_LISTEN", "127.0.0.1:7611")];
         load(&lone, &ports).unwrap().settings.first_revision.map(|now| now())
     };

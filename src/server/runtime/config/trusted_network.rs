@@ -3,7 +3,7 @@
 /// The callers that the operator trusts, although they prove nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TrustedNetwork {
-    /// Only those on this machine.
+    /// Only the server's own user, on loopback.
     #[default]
     None,
     /// Also everyone who can reach the peer port.

@@ -1,5 +1,6 @@
 //! Assembles, starts and stops a whole server.
 
+mod closed_ports;
 #[cfg(not(madsim))]
 mod machine_token;
 #[cfg(all(test, not(madsim)))]
@@ -10,11 +11,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfence_consensus::Leadership;
-use ringfence_core::access::HasUsers;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
 use ringfence_replica::{Replica, Stopping, spawn};
 use ringfence_service::{
     Callers, Member, Service,
+    authorization::Audience,
     forwarded::Forwarded,
     history_files,
     hold_times::Holding,
@@ -80,6 +81,12 @@ pub enum StartError {
     #[cfg(not(madsim))]
     #[error("the audit trail {0}; set audit_log to another file")]
     Audit(#[from] ringfence_service::audit::AuditError),
+    /// A port would refuse callers that an earlier version has served.
+    #[error(
+        "an earlier version has served this cluster's clients without a login, and now {0}. Nothing was written, so the \
+         earlier version can run again, as it must for `access on`"
+    )]
+    WasOpen(String),
     /// Raft can't start, because of the disk, the member's identity or the peer port.
     #[error(transparent)]
     Node(#[from] ringfence_raft::StartError),
@@ -109,6 +116,7 @@ pub struct Server {
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
     keeper: Arc<timeline::Keeper>,
+    closed_ports: Vec<(Audience, String)>,
 }
 
 /// The server's ports, the client port first. If a new protocol needs its own port, add the port
@@ -175,11 +183,17 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
 }
 
 /// Opens all ports, and returns them with the client port's address.
-async fn open_ports(settings: &Settings, account: &AccountSlot) -> Result<(Ports, SocketAddr), StartError> {
+async fn open_ports(
+    ports: Vec<Port>,
+    settings: &Settings,
+    account: &AccountSlot,
+) -> Result<(Ports, SocketAddr), StartError> {
     let (mut open, mut first) = (Ports::default(), None);
-    for Port { name, key, address, serves } in ports(settings)? {
+    for port in ports {
+        let audience = port.audience(settings);
+        let Port { name, key, address, serves } = port;
         let Some(address) = address else { continue };
-        let opened = open.open(address, serves, account).await;
+        let opened = open.open(address, serves, audience, account).await;
         first.get_or_insert(opened.map_err(|error| StartError::Listen { name, key, address, error })?);
     }
     Ok((open, first.unwrap_or(settings.client_listen)))
@@ -206,8 +220,8 @@ fn identities(jwt: Option<Issuer>, settings: &Settings, node: &Node, stopping: &
 /// Starts raft, which founds the cluster unless this member joins one.
 async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forwarded) -> Result<Node, StartError> {
     let joins = settings.join || settings.members.is_empty();
-    let node_settings =
-        NodeSettings { joins, founding_refusal: settings.exposure().refusal(), ..settings.node.clone() };
+    let peers_are_own_user = settings.peer_audience() != Audience::Everybody;
+    let node_settings = NodeSettings { joins, peers_are_own_user, ..settings.node.clone() };
     let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
     if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
         node.stop().await;
@@ -218,7 +232,7 @@ async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forw
 
 fn beginning(settings: &Settings) -> Beginning {
     let never_ran = settings.node.found_without.clone();
-    Beginning { never_ran, first_revision: settings.first_revision, exposure: settings.exposure() }
+    Beginning { never_ran, first_revision: settings.first_revision }
 }
 
 impl Server {
@@ -249,8 +263,11 @@ impl Server {
         // The monitoring port and the peer port read this member's status from this slot, even
         // before raft has started.
         let slot = AccountSlot::new(started);
+        let ports = ports(&settings)?;
+        let closed_ports = closed_ports::find(&ports, &settings);
         // Open the ports first, so that the data stays untouched if a port is in use.
-        let (ports, address) = open_ports(&settings, &slot).await?;
+        let (ports, address) = open_ports(ports, &settings, &slot).await?;
+        closed_ports::expect_no_surprise(&closed_ports, &settings).await?;
 
         #[cfg(not(madsim))]
         let jwt = settings.jwt.as_ref().map(Issuer::new).transpose()?;
@@ -293,7 +310,6 @@ impl Server {
             bounds: bounds.clone(),
             clocks: Default::default(),
             jobs,
-            exposure: settings.exposure(),
             started,
             redis_addresses: redis_port::addresses(&settings),
         };
@@ -328,7 +344,19 @@ impl Server {
         let backend = Backend { callers, members, zookeeper, redis, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
-        Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring, keeper })
+        Ok(Self {
+            node,
+            callers,
+            replica,
+            readiness,
+            proposer,
+            stopping,
+            address,
+            serving,
+            _monitoring,
+            keeper,
+            closed_ports,
+        })
     }
 
     /// Returns the address of the client port.
@@ -351,9 +379,10 @@ impl Server {
         &self.replica
     }
 
-    /// Whether the cluster has begun closed, and has no users yet.
-    pub fn awaits_first_admin(&self) -> bool {
-        self.replica.rules().enforced && self.replica.read(&HasUsers) == Ok(false)
+    /// Says why a port serves only the machine token now, if one does.
+    pub fn closed_port(&self) -> Option<&str> {
+        let (_, why) = self.closed_ports.iter().find(|(audience, _)| *audience == Audience::Machine)?;
+        Some(why.as_str()).filter(|_| !self.replica.rules().enforced)
     }
 
     /// Waits until this server is [ready](Readiness): it has a leader and has caught up. Cancel

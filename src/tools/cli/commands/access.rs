@@ -17,6 +17,8 @@ use crate::tokens::{self, Token};
 
 /// The role that `access on` grants to its caller.
 const ADMIN: &str = "admin";
+const ROLES_OFF: &str = "roles are not enforced. A port serves only the machine token, and on loopback the server's own \
+                         user, unless it requires certificates or its member has trusted_network = \"all\"";
 /// Shortest interval between two checks of whether a token needs to be renewed.
 const RENEWAL_POLL_MIN: Duration = Duration::from_millis(100);
 /// Longest such interval. Each check asks the cluster whether it still accepts the token.
@@ -41,7 +43,7 @@ pub async fn run(context: &Context, command: AccessCommand) -> Done {
         }
         AccessCommand::Status => access.who_am_i().await?.enforced,
     };
-    let words = if enforced { "roles are enforced" } else { "roles are not enforced: everybody may do everything" };
+    let words = if enforced { "roles are enforced" } else { ROLES_OFF };
     context.finish(|| Object::new().field("enforced", enforced), || words.to_owned())
 }
 

@@ -23,12 +23,7 @@ use ringfence_codec::{
     backup_etcd::{self, Restored as Found},
 };
 use ringfence_consensus::Member;
-use ringfence_core::{
-    Command, Entry, KEY_HOLDER_TTL_MS_MAX, State,
-    access::{AccessChange, InForce},
-    levels::LEVEL_NEWEST,
-    query::Stats,
-};
+use ringfence_core::{Command, Entry, KEY_HOLDER_TTL_MS_MAX, State, levels::LEVEL_NEWEST, query::Stats};
 use ringfence_machine::page_cache;
 use ringfence_proto::storage::{BackupHeader, Origin};
 
@@ -46,7 +41,7 @@ use crate::{
 };
 
 mod error;
-mod file_copy;
+pub(super) mod file_copy;
 mod survivor;
 
 pub use error::RestoreError;
@@ -81,8 +76,6 @@ pub struct Founding {
     pub lock_wait: Option<Duration>,
     /// Whether the entries after a gap in a damaged log are applied too.
     pub skips_missing: bool,
-    /// Whether the new cluster enforces roles, even if the backup's cluster didn't.
-    pub closes: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -95,8 +88,6 @@ pub struct Restored {
     pub sessions: u64,
     /// How long the new cluster grants no locks, from when it serves.
     pub lock_wait: Duration,
-    /// Whether the restore has turned roles on.
-    pub was_closed: bool,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
     /// The entries that the restore couldn't read from a damaged or torn data directory.
@@ -111,8 +102,7 @@ pub struct Restored {
 pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Restored, RestoreError> {
     let input = open(file)?;
     let begun = Begun::in_directory(directory)?;
-    let (Found { header, mut state, without_password }, origin, missing) = match read(file, input, directory, founding)
-    {
+    let (Found { header, state, without_password }, origin, missing) = match read(file, input, directory, founding) {
         Ok(read) => read,
         Err(error) => {
             begun.take_back();
@@ -120,21 +110,12 @@ pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Res
         }
     };
     let at = |error| RestoreError::Io { path: directory.to_owned(), error };
-    let was_closed = founding.closes && state.read(&InForce).is_ok_and(|rules| !rules.enforced);
-    if was_closed {
-        let close = Command::ChangeAccess(AccessChange::Enforce(true));
-        let outcome = state.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
-        assert!(
-            outcome.replies.iter().all(Result::is_ok),
-            "rules without an admin can be enforced at the newest level"
-        );
-    }
     write(directory, founding, origin, &state).map_err(at)?;
     begun.finish().map_err(at)?;
     let stats = state.read(&Stats).unwrap_or_default();
     let (revision, keys, sessions) = (stats.revision, stats.keys, stats.sessions);
     let lock_wait = Duration::from_millis(state.restore_wait_ms());
-    Ok(Restored { backup: header, revision, keys, sessions, lock_wait, was_closed, without_password, missing })
+    Ok(Restored { backup: header, revision, keys, sessions, lock_wait, without_password, missing })
 }
 
 const STANDARD_INPUT: &str = "-";

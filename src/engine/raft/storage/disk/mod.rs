@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File, TryLockError},
-    io,
+    io::{self, Write as _},
     path::Path,
     sync::Arc,
 };
@@ -104,6 +104,10 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>, progress: &Progress)
     let member_file = Arc::new(MemberFile::new(home.clone(), &stored));
     let Opened { engine, identity, scan, snapshots, repair } =
         open_contents(settings, &place, stored, &member_file, progress)?;
+    if let Some(mut lock) = lock.as_deref().filter(|_| repair.is_none()) {
+        // `earlier_version` reads this. On a full disk, the next start tries again.
+        let _ = writeln!(lock, env!("CARGO_PKG_VERSION"));
+    }
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index);
     let stall = Arc::new(Stall::default());
     let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.snapshot_scaling);
@@ -224,7 +228,8 @@ fn write_identity(engine: &dyn LogEngine, identity: pb::Identity) -> io::Result<
 /// Locks the directory for this process. The lock is held until the returned file is closed.
 pub fn lock(directory: &Path) -> Result<File, StartError> {
     let path = Paths::new(directory).lock();
-    let file = File::create(&path).map_err(|error| start_error(&path, error))?;
+    let file = File::options().create(true).write(true).truncate(false).open(&path);
+    let file = file.map_err(|error| start_error(&path, error))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(StartError::InUse { path: directory.to_owned() }),

@@ -40,7 +40,7 @@ impl Audit {
     pub fn record_refusal(&self, principal: &Principal, error: &ServiceError) {
         let Some(trail) = &self.0 else { return };
         let why = Some(match error {
-            ServiceError::Forbidden { .. } => "forbidden",
+            _ if error.is_forbidden() => "forbidden",
             ServiceError::Unidentified(_) => "unidentified",
             ServiceError::Refused(Refusal::SessionForeign(_)) => "session foreign",
             _ => return,

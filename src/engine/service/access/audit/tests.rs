@@ -10,7 +10,7 @@ use ringfence_replica::Replica;
 use super::{Audit, AuditLog, Claims, Event, Trail, queue::Batch};
 use crate::{
     ServiceError,
-    access::authorization::Principal,
+    access::authorization::{Origin, Principal},
     fake::{self, PATIENCE, PLENTY, close, entry, txn},
     telemetry::trace::Trace,
 };
@@ -159,7 +159,7 @@ async fn changes_and_refusals_are_recorded_with_caller_and_trace() {
 #[test]
 fn a_backup_is_recorded_with_its_caller_and_time() {
     let (trail, address) = (Trail::default(), Some([192, 0, 2, 1].into()));
-    let operator = Principal::of_the_machine().at(address);
+    let operator = Principal::of_the_machine().at(Origin { address, ..Origin::default() });
     Audit(Some(trail.clone())).record_backup(&operator, "backup.began", "native", 7, true);
     let event = trail.queue().next_now().unwrap().events.remove(0);
     assert_ne!(event.wall_ms, 0);

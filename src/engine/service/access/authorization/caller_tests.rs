@@ -14,14 +14,14 @@ use ringfence_core::{
     levels::{LEVEL_ACCESS, LEVEL_AUTHORS},
 };
 
-use super::{Principal, allow, caller};
+use super::{Origin, Principal, allow, caller};
 use crate::{ServiceError, fake::*};
 
 #[tokio::test]
 async fn a_write_names_its_author_from_that_level_on() {
     let address = Ipv4Addr::new(192, 0, 2, 1);
-    let connected =
-        |name| Principal::named(name).at(Some(address.to_ipv6_mapped().into())).alias(Arc::new("zk".into()));
+    let origin = Origin { address: Some(address.to_ipv6_mapped().into()), ..Origin::default() };
+    let connected = |name| Principal::named(name).at(origin).alias(Arc::new("zk".into()));
     let author = |user: &str| Writer { address: Some(IpAddr::V4(address)), user: user.to_owned(), is_machine: false };
     for (level, name, expected) in [
         (LEVEL_AUTHORS - 1, "alice", None),

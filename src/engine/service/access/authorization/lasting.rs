@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ringfence_replica::Replica;
 
-use super::{Principal, has_tree, needs::Need};
+use super::{Principal, enter, has_tree, needs::Need};
 use crate::{errors::ServiceError, member::Member};
 
 /// The permission of a long-running request, which is checked again whenever the rules change.
@@ -27,7 +27,7 @@ impl Lasting {
 
     /// Checks the permission again if the rules have changed, or if the need has.
     pub fn check(&mut self) -> Result<(), ServiceError> {
-        let now = self.replica.rules();
+        let now = enter(&self.replica, &self.principal)?;
         let has_widened = self.awaits_tree && now.enforced && has_tree(&self.replica);
         if now.rules != self.rules || has_widened {
             if now.enforced {

@@ -1,8 +1,8 @@
 //! Checks a caller's permissions. Every request of every protocol passes through here.
 //!
-//! The check uses the access rules in the locally applied state. Before a member refuses a request,
-//! it catches up with the cluster and checks again, since the permission may have just been
-//! granted.
+//! While roles are off, [the caller's port](ports) decides. Otherwise the check uses the access
+//! rules in the locally applied state. Before a member refuses a request, it catches up with the
+//! cluster and checks again, since the permission may have just been granted.
 //!
 //! - A write carries the revision of the rules that allowed it. The state refuses the write if its
 //!   caller has lost a right since, and the service then checks the write again.
@@ -22,6 +22,7 @@ mod leases_tests;
 mod needs;
 #[cfg(test)]
 mod needs_tests;
+mod ports;
 pub(super) mod principal;
 #[cfg(test)]
 mod tests;
@@ -38,12 +39,14 @@ pub use self::{
     lasting::Lasting,
     leases::{SessionIds, SessionTerm, SessionTermAnswer},
     needs::{Guarded, Need},
+    ports::Audience,
     principal::{Principal, Proof, Recheck, Rejection},
 };
 pub(crate) use self::{
     leases::{allow_renewal, find_attached},
     needs::{everything, tree_keys},
-    principal::has_tree,
+    ports::enter,
+    principal::{Origin, has_tree},
     writer::writer,
 };
 use crate::{
@@ -53,13 +56,17 @@ use crate::{
 
 /// Checks the caller's permissions against the locally applied state.
 pub(crate) fn check(member: &Member, principal: &Principal, request: &dyn Guarded) -> Result<()> {
-    if member.replica.rules().enforced { principal.authorize(&member.replica, &request.needs()) } else { Ok(()) }
+    match enter(&member.replica, principal) {
+        Ok(rules) if rules.enforced => principal.authorize(&member.replica, &request.needs()),
+        Err(closed) if !request.is_public() => Err(closed),
+        _ => Ok(()),
+    }
 }
 
 /// Stamps a write with its caller and the rules' revision, and checks the caller's permissions.
 /// Returns the request to propose.
 pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut Request) -> Result<Request> {
-    let InForceAnswer { rules, enforced } = member.replica.rules();
+    let InForceAnswer { rules, enforced } = member.confirm(|| enter(&member.replica, principal)).await?;
     // If the cluster has no rules, omit the caller, so that older members can decode the request.
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
     request.by = has_rules.then(|| caller(member, principal, &request.command, rules)).flatten();
@@ -84,8 +91,7 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
 /// applied while the rules still allowed it, returns that attempt's reply. Returning the error in
 /// that case would wrongly tell the caller that the write had failed.
 pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply> {
-    let is_forbidden =
-        matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
+    let is_forbidden = error.is_forbidden() || matches!(error, ServiceError::Refused(Refusal::SessionForeign(_)));
     match is_forbidden.then(|| member.replica.read(&FirstAnswer(request))) {
         #[cfg(madsim)]
         Some(Ok(Some(_))) if ringfence_probes::plant!(FirstAnswerForgotten) => Err(error),

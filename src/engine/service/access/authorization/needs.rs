@@ -43,6 +43,11 @@ pub enum Need {
 )]
 pub trait Guarded {
     fn needs(&self) -> Vec<Need>;
+
+    /// Whether even a port that refuses the caller answers this.
+    fn is_public(&self) -> bool {
+        false
+    }
 }
 
 const READ: Rights = Rights { read: true, write: false, lock: false, admin: false };
@@ -267,9 +272,17 @@ questions! {
     // The answers to these queries list the keys that are bound to the sessions.
     Session: _ => vec![Need::Read(everything())],
     Sessions: _ => vec![Need::Read(everything())],
-    // Every caller may see the statistics.
-    Stats: _ => Vec::new(),
     Access: _ => vec![Need::Admin],
+}
+
+impl Guarded for Stats {
+    fn needs(&self) -> Vec<Need> {
+        Vec::new()
+    }
+
+    fn is_public(&self) -> bool {
+        true
+    }
 }
 
 impl<A: Guarded, B: Guarded> Guarded for (A, B) {

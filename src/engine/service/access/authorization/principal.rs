@@ -9,17 +9,17 @@ use ringfence_core::{
 };
 use ringfence_replica::Replica;
 
-use super::needs::Need;
+use super::{needs::Need, ports::Audience};
 use crate::{
     errors::ServiceError,
     proposer::wall_ms,
     telemetry::trace::{Trace, TraceSpan},
 };
 
-/// Follows a refusal in a cluster that has begun closed.
-const NO_USERS: &str = ". The cluster is closed, and has no users yet. With a member's machine token, its operator can add \
-                        an admin (`ringfence access on --admin NAME`), or open it (`ringfence access off`, and \
-                        trusted_network = \"all\")";
+/// Follows a refusal in a cluster that has roles on, but no users.
+const NO_USERS: &str = ". The cluster has no users yet. With a member's machine token, its operator can add an admin \
+                        (`ringfence access on --admin NAME`), or open it (`ringfence access off`, and trusted_network = \
+                        \"all\")";
 
 /// The caller of a request. Clones share one cache of the caller's grants.
 #[derive(Clone, Default)]
@@ -28,9 +28,18 @@ pub struct Principal {
     /// The request's trace. It is behind a pointer to keep `Principal` small, since few requests
     /// have one.
     trace: Option<Arc<Trace>>,
-    address: Option<IpAddr>,
+    origin: Origin,
     /// A ZooKeeper client's login. It names an author, and grants nothing.
     alias: Option<Arc<String>>,
+}
+
+/// Where a caller's connection comes from. A login on that connection doesn't change it. The
+/// default is for this member's own requests.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Origin {
+    pub(crate) address: Option<IpAddr>,
+    /// The audience of the caller's port if the caller is outside it, and else everybody.
+    pub(crate) outside: Audience,
 }
 
 /// A callback that checks whether a user's stored password record still matches the password that
@@ -105,8 +114,17 @@ impl Principal {
     }
 
     #[must_use]
-    pub(crate) fn at(self, address: Option<IpAddr>) -> Self {
-        Self { address: address.map(|address| address.to_canonical()), ..self }
+    pub(crate) fn at(self, origin: Origin) -> Self {
+        let address = origin.address.map(|address| address.to_canonical());
+        Self { origin: Origin { address, ..origin }, ..self }
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    pub(super) fn rejection(&self) -> Option<&str> {
+        self.identity.rejected.as_deref()
     }
 
     #[must_use]
@@ -122,7 +140,7 @@ impl Principal {
     /// The address that the caller's connection comes from, never as IPv4 mapped into IPv6. `None`
     /// for this member's own requests.
     pub fn address(&self) -> Option<IpAddr> {
-        self.address
+        self.origin.address
     }
 
     pub fn trace(&self) -> Option<Trace> {
@@ -251,7 +269,7 @@ impl Principal {
 
 impl From<Identity> for Principal {
     fn from(identity: Identity) -> Self {
-        Self { identity: Arc::new(identity), trace: None, address: None, alias: None }
+        Self { identity: Arc::new(identity), trace: None, origin: Origin::default(), alias: None }
     }
 }
 

@@ -37,7 +37,7 @@ export function openMenu() {
         <strong>${userName()}</strong>
         <p>
           <small
-            >${enforced ? `Roles: ${shown(roles.join(", ")) || "none"}` : "Roles are off: every client may do everything."}</small
+            >${enforced ? `Roles: ${shown(roles.join(", ")) || "none"}` : "Roles are off: each client that gets in may do everything."}</small
           >
         </p>
       </div>

@@ -35,6 +35,8 @@ export async function identify() {
   try {
     return await read(WHO_AM_I);
   } catch (error) {
+    // Roles are off, and the port serves only the machine token. The form shows the operator's choices.
+    if (hasStatus(error, 403)) [isWanted, usesToken, problem] = [true, true, /** @type {Refused} */ (error).message];
     if (!sent || sent !== token.get() || !hasStatus(error, 401)) throw error;
     token.set("");
     const principal = state.user?.principal ?? "";
