@@ -28,7 +28,8 @@ outside() { docker run --rm --network host --entrypoint ringfence "$IMAGE" "$@";
 # start_witness NETWORK ENDPOINTS
 start_witness() {
     docker run --detach --name "$witness" --network "$1" --env "RINGFENCE_ENDPOINTS=$2" \
-        --env "TTL=$ttl" --no-healthcheck --entrypoint bash "$IMAGE" -c "$(<"$SUITE/witness.sh")"
+        --env "TTL=$ttl" --env "PASSWORD=${password-}" --no-healthcheck \
+        --entrypoint bash "$IMAGE" -c "$(<"$SUITE/witness.sh")"
     await_write
 }
 

@@ -27,8 +27,16 @@ image() {
 
 compose() {
     docker load --input ringfence-*-image-*.tar.gz
-    follow compose
-    for port in 7601 7602 7603; do outside --endpoints "127.0.0.1:$port" kv put port "$port"; done
+    follow compose 1
+    for port in 7601 7602 7603; do
+        refuses 'trusted_network|may not' outside --endpoints "127.0.0.1:$port" kv put port "$port"
+    done
+    follow compose 2
+    refuses "may not" outside kv put any value
+    # The witness logs in as this user.
+    password=$(openssl rand -hex 16)
+    docker compose exec -T node1 ringfence --credentials /var/lib/ringfence/data/.machine-token \
+        user add app --role admin --password-file - <<<"$password"
     start_witness "${COMPOSE_PROJECT_NAME}_default" node1:7601,node2:7601,node3:7601
     for member in node1 node2 node3; do
         docker compose restart "$member"
@@ -38,7 +46,9 @@ compose() {
 
 compose-outages() {
     docker load --input ringfence-*-image-*.tar.gz
-    follow compose
+    export RINGFENCE_TRUSTED_NETWORK=all
+    follow compose 1
+    for port in 7601 7602 7603; do outside --endpoints "127.0.0.1:$port" kv put port "$port"; done
     use_long_ttl
     start_witness host 127.0.0.1:7601,7602,7603
     # A write that the killed member had begun may fail.
@@ -47,7 +57,7 @@ compose-outages() {
     outage_ends
     outage_begins
     quote compose "compose down"
-    follow compose
+    follow compose 1
     outage_ends
 
     step "restore"
@@ -58,6 +68,6 @@ compose-outages() {
     docker compose down --volumes
     sed -i 's/RINGFENCE_CLUSTER: compose/&-2/' "$COMPOSE_FILE"
     docker compose run --rm -T node1 restore - <today.backup
-    follow compose
+    follow compose 1
     outage_ends
 }

@@ -68,7 +68,7 @@ class Engine:
 
 class Docker(Engine):
     name = "docker"
-    tools = ("docker",)
+    tools = ("docker", "openssl")
 
     def furnish(self, place: Path) -> dict[str, str]:
         return {
