@@ -3,16 +3,18 @@
 
 manifest=cluster/kubernetes/ringfence.yaml
 
-# Prints the chart's default installation, for the image that cluster/compose/Dockerfile builds.
+# Prints the chart's default installation, for the image that cluster/compose/Dockerfile builds. A
+# published file can't hold a key, so it names the Secret that the manual's recipe makes.
 render_manifest() {
     local chart=$work/chart
     rm -rf "$chart" && cp -rL packaging/chart "$chart" || return
     cat <<'HEAD'
 # Three members on Kubernetes, without Helm: kubectl apply -f cluster/kubernetes/ringfence.yaml
-# Set both `image` lines first. docs/kubernetes.md explains the services, resizing and restoring.
+# First set both `image` lines, and make the Secret for the peer port. "Without Helm" in
+# docs/kubernetes.md says how, and what to do if your running cluster has no TLS there.
 # `scripts/release manifest` generates this file from packaging/chart.
 HEAD
-    helm template ringfence "$chart" --namespace NAMESPACE --set image=ringfence |
+    helm template ringfence "$chart" --namespace NAMESPACE --set image=ringfence,tls.peerSecret=ringfence-tls |
         sed '/^# Source:/d; /^$/d'
 }
 
@@ -30,7 +32,7 @@ step_check() {
         actionlint .github/workflows/*.yaml || return
     render_manifest | diff -u "$manifest" - ||
         { say "$manifest differs from the chart. Run: scripts/release manifest" && return 1; }
-    helm lint --quiet --strict "$work/chart" &&
+    helm lint --quiet --strict "$work/chart" --set settings.trusted_network=peers &&
         helm lint --quiet --strict "$work/chart" --values tests/compat/packaging/everything.yaml || return
     [[ $(grep -cxE "(version|appVersion): $version" packaging/chart/Chart.yaml) == 2 ]] ||
         { say "packaging/chart/Chart.yaml needs the version $version." && return 1; }

@@ -1,5 +1,6 @@
 # Three members on Kubernetes, without Helm: kubectl apply -f cluster/kubernetes/ringfence.yaml
-# Set both `image` lines first. docs/kubernetes.md explains the services, resizing and restoring.
+# First set both `image` lines, and make the Secret for the peer port. "Without Helm" in
+# docs/kubernetes.md says how, and what to do if your running cluster has no TLS there.
 # `scripts/release manifest` generates this file from packaging/chart.
 ---
 apiVersion: networking.k8s.io/v1
@@ -14,7 +15,7 @@ spec:
     - ports:
         - {port: 7601}
         - {port: 7621}
-    # Members trust each other, so only they may reach the peer port.
+    # Only members need the peer port.
     - from: [{podSelector: {matchLabels: {app: ringfence}}}]
       ports: [{port: 7611}]
 ---
@@ -36,6 +37,7 @@ metadata:
   annotations:
     ringfence/chart: "ringfence"
     ringfence/cluster: "ringfence.NAMESPACE"
+    ringfence/peer-secret: "ringfence-tls"
     ringfence/restore: "false"
 spec:
   ipFamilyPolicy: PreferDualStack
@@ -198,8 +200,10 @@ spec:
             - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
             - {name: RINGFENCE_PEER_LISTEN, value: "0.0.0.0:7611"}
             - {name: RINGFENCE_METRICS_LISTEN, value: "0.0.0.0:7621"}
+            - {name: RINGFENCE_PEER_TLS_CERT, value: /etc/ringfence/peer/tls.crt}
+            - {name: RINGFENCE_PEER_TLS_KEY, value: /etc/ringfence/peer/tls.key}
+            - {name: RINGFENCE_PEER_TLS_CA, value: /etc/ringfence/peer/ca.crt}
             - {name: RINGFENCE_LOG_FORMAT, value: "json"}
-            - {name: RINGFENCE_TRUSTED_NETWORK, value: "peers"}
             # For `ringfence`, when an operator runs it with `kubectl exec`.
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: RINGFENCE_ENDPOINTS, value: "$(POD).ringfence-members:7601"}
@@ -239,6 +243,7 @@ spec:
           volumeMounts: &volumes
             - {name: data, mountPath: /var/lib/ringfence}
             - {name: tmp, mountPath: /tmp}
+            - {name: peer, mountPath: /etc/ringfence/peer, readOnly: true}
       initContainers:
         # Restores before the first pod's server starts. The other pods wait for that server, so none
         # founds an empty cluster. A second restore would make a second cluster, so the backup is
@@ -286,6 +291,7 @@ spec:
           volumeMounts: *volumes
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: peer, secret: {secretName: "ringfence-tls"}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -44,6 +44,8 @@ tls:
   # NAME-N.NAME-members.NAMESPACE.svc.
   clientSecret: ""
   # For the peer port. It must name NAME-N.NAME-members, for server and client authentication.
+  # Without it, Helm generates certificates for a new release. An older release, and tools that use
+  # `helm template`, need it or settings.trusted_network.
   peerSecret: ""
   # Requires client certificates from the ca.crt of clientSecret.
   requireClientCertificates: false
@@ -94,7 +96,7 @@ jobResources: {}
 
 # Members on one node are lost together. Turn this off only to try things.
 oneMemberPerNode: true
-# Lets only members reach the peer port. Without it, a new cluster needs tls.peerSecret.
+# Lets only members reach the peer port, if your network plugin enforces policies.
 networkPolicy: true
 clusterDomain: cluster.local
 nodeSelector: {}

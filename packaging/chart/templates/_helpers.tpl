@@ -57,7 +57,6 @@ priorityClassName: {{ quote . }}
 {{/* The server's settings as a JSON map of strings. Lists become comma-separated. */}}
 {{- define "ringfence.settings" -}}
 {{- $settings := dict "log_format" "json" }}
-{{- if .Values.networkPolicy }}{{ $_ := set $settings "trusted_network" "peers" }}{{ end }}
 {{- range $key, $value := .Values.settings }}
 {{- $words := list }}
 {{- range kindIs "slice" $value | ternary $value (list $value) }}

@@ -12,7 +12,7 @@
 {{- range $protocol, $port := include "ringfence.ports" . | fromJson }}
 - {name: RINGFENCE_{{ $protocol | replace "-" "_" | upper }}_LISTEN, value: "0.0.0.0:{{ $port }}"}
 {{- end }}
-{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret }}
+{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" (include "ringfence.peerSecret" .) }}
 {{- if $secret }}
 - {name: RINGFENCE_{{ upper $port }}_TLS_CERT, value: /etc/ringfence/{{ $port }}/tls.crt}
 - {name: RINGFENCE_{{ upper $port }}_TLS_KEY, value: /etc/ringfence/{{ $port }}/tls.key}
@@ -28,7 +28,7 @@
 
 {{- define "ringfence.memberMounts" }}
 - {name: tmp, mountPath: /tmp}
-{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret }}
+{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" (include "ringfence.peerSecret" .) "job" .Values.tls.jobSecret }}
 {{- if $secret }}
 - {name: {{ $port }}, mountPath: /etc/ringfence/{{ $port }}, readOnly: true}
 {{- end }}
@@ -43,7 +43,7 @@
 
 {{- define "ringfence.memberVolumes" }}
 - {name: tmp, emptyDir: {}}
-{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret }}
+{{- range $port, $secret := dict "client" .Values.tls.clientSecret "peer" (include "ringfence.peerSecret" .) "job" .Values.tls.jobSecret }}
 {{- if $secret }}
 - {name: {{ $port }}, secret: {secretName: {{ quote $secret }}}}
 {{- end }}

@@ -25,7 +25,7 @@ spec:
         {{- range include "ringfence.ports" . | fromJson }}
         - {port: {{ . }}}
         {{- end }}
-    # Members trust each other, so only they may reach the peer port.
+    # Only members need the peer port.
     - from: [{podSelector: {matchLabels: {app: {{ $name }}}}}]
       ports: [{port: 7611}]
 {{- end }}

@@ -1,6 +1,6 @@
 {{- define "ringfence.rolesScript" }}
 turn_on() { ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence/admin/password; }
-# In a cluster that has begun closed, the first pod adds the admin.
+# If the port is closed, this fails until the first pod has added the admin.
 for _ in 1 2 3 4 5 6 7 8 9 10; do turn_on 2>/dev/null && exit || sleep 3; done
 turn_on
 {{- end }}

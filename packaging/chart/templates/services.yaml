@@ -7,6 +7,9 @@ metadata:
   annotations:
     ringfence/chart: {{ quote .Chart.Name }}
     ringfence/cluster: {{ include "ringfence.cluster" . | quote }}
+    {{- with include "ringfence.peerSecret" . }}
+    ringfence/peer-secret: {{ quote . }}
+    {{- end }}
     ringfence/restore: {{ quote .Values.restore }}
 spec:
   ipFamilyPolicy: PreferDualStack

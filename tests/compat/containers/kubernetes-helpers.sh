@@ -109,7 +109,7 @@ back_up() {
 }
 
 use_tls() {
-    echo 'tls: {clientSecret: ringfence-tls, peerSecret: ringfence-tls}' >>small.yaml
+    echo 'tls: {clientSecret: ringfence-tls}' >>small.yaml
     authority='- {name: RINGFENCE_CACERT, value: /tls/ca.crt}'
 }
 
@@ -126,11 +126,13 @@ add_user() {
 }
 
 has_users() { [[ $(ringfence_in "$name-0" --json user list) ]]; }
-is_closed() { prints '"enforced":true' ringfence_in "$name-0" --json access status; }
 
 # A new cluster must refuse a stranger, whether or not the trial has asked for roles.
 start_witness() {
-    if is_closed && ! has_users; then
+    if ! has_users; then
+        refuses 'trusted_network|may not' kubectl exec "$name-0" -c ringfenced -- ringfence kv put any value
+        openssl rand -hex 16 | kubectl exec -i "$name-0" -c ringfenced -- env HOME=/tmp/admin \
+            ringfence --credentials /var/lib/ringfence/data/.machine-token access on --admin admin --password-file -
         roles_are_on
         add_user
     fi

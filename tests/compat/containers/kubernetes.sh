@@ -27,6 +27,8 @@ upgrade-from-last-release() {
     add_user
     start_witness
     before="$(status cluster_id) $(volumes) $(objects)"
+    refuses "settings.trusted_network=peers" upgrade
+    upgrade --set settings.trusted_network=peers --wait
     cluster=$(kubectl get service ringfence -o 'jsonpath={.metadata.annotations.ringfence/cluster}')
 
     follow upgrading 1
@@ -105,6 +107,7 @@ manifest-of-last-release() {
     start_witness
     fit_manifest "$IMAGE" <cluster/kubernetes/ringfence.yaml >fitted.yaml
     mv fitted.yaml cluster/kubernetes/ringfence.yaml
+    follow without-helm 1
     quote without-helm "kubectl apply"
     await_members
     same "the cluster" "$(status cluster_id)" "$former_id"
@@ -114,13 +117,15 @@ manifest-of-last-release() {
     follow backups
     eventually is_replaced ringfence-1 "$before"
     same "the cluster of the empty member" "$(status cluster_id ringfence-1)" "$former_id"
-    follow without-helm
+    helm() { command helm "$@" --values small.yaml --set tls.peerSecret=,settings.trusted_network=peers; }
+    follow without-helm 2
     await_members
     same "the cluster" "$(status cluster_id)" "$former_id"
 }
 
 manifest() {
     follow kubernetes 2
+    follow tls
     fit_manifest "$IMAGE" <cluster/kubernetes/ringfence.yaml >fitted.yaml
     mv fitted.yaml cluster/kubernetes/ringfence.yaml
     quote without-helm "kubectl apply"
@@ -152,7 +157,7 @@ manifest() {
     follow restoring 4
     await_members
     before=$(status cluster_id)
-    follow without-helm
+    follow without-helm 2
     same "the cluster" "$(status cluster_id)" "$before"
 }
 
@@ -206,7 +211,9 @@ failed-upgrades() {
 apply-again() {
     follow roles
     use_roles
-    render() { command helm template ringfence "$1" --values small.yaml --set "image=$2"; }
+    refuses tls.peerSecret command helm template ringfence "$CHART"
+    follow tls
+    render() { command helm template ringfence "$1" --values small.yaml --set "image=$2,tls.peerSecret=ringfence-tls"; }
     render "$CHART" "$LAST_IMAGE" | kubectl apply -f -
     await_members
     eventually roles_are_on

@@ -22,8 +22,9 @@ def documented(heading: str, index: int = 0) -> str:
     return str(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[index])
 
 
-def template(release: str = "ringfence") -> list[str | Path]:
-    return ["helm", "template", release, package("*-chart.tgz")]
+def template(release: str = "ringfence", trusted: str = "peers") -> list[str | Path]:
+    setting = f"--set=settings.trusted_network={trusted}"
+    return ["helm", "template", release, package("*-chart.tgz"), setting]
 
 
 class Values(Case):
@@ -65,16 +66,33 @@ class Values(Case):
 
     def test_a_restore_meets_the_rules_of_a_founding_without_lookups(self) -> None:
         restore = ("--set=restore=true", "--show-only=templates/backup-reader.yaml")
-        for values, lacking in (
-            ("networkPolicy=false", "tls.peerSecret"),
-            ("settings.trusted_network=none", "tls.peerSecret"),
-            ("backup.claim=backups", "roles.adminSecret"),
-        ):
-            with self.subTest(values):
-                self.assertIn(lacking, refusal(*template(), *restore, "--set", values))
-                run(*template(), *restore, "--set", f"{values},{lacking}=secret")
-                # A cluster that exists keeps running with such values.
-                run(*template(), "--set", values)
+        backups = "--set=backup.claim=backups"
+        self.assertIn("roles.adminSecret", refusal(*template(), *restore, backups))
+        run(*template(), *restore, backups, "--set=roles.adminSecret=secret")
+        # A cluster that exists keeps running with such values.
+        run(*template(), backups)
+
+    def test_without_lookups_the_peer_port_needs_a_secret_or_the_setting(self) -> None:
+        for trusted in ("null", "none"):
+            for options in ((), ("--is-upgrade",), ("--set=restore=true",)):
+                message = refusal(*template(trusted=trusted), *options)
+                self.assertRegex(message, "tls.peerSecret.*settings.trusted_network=peers")
+        for secret in ("own", "ringfence-peer-generated"):
+            rendered = run(*template(trusted="null"), f"--set=tls.peerSecret={secret}")
+            self.assertIn("RINGFENCE_PEER_TLS_CA", rendered)
+            self.assertNotRegex(rendered, "TRUSTED_NETWORK|kind: Secret")
+        for trusted in ("peers", "ALL"):
+            self.assertNotIn("PEER_TLS", run(*template(trusted=trusted)))
+
+    def test_the_manual_gives_the_manifest_a_plain_peer_port(self) -> None:
+        def lines(text: str) -> list[str]:
+            return [line for line in text.splitlines() if line and not line.startswith("#")]
+
+        shutil.copytree(ROOT / "cluster/kubernetes", self.directory / "cluster/kubernetes")
+        run("bash", "-ec", documented("Without Helm"), cwd=self.directory)
+        edited = (self.directory / "cluster/kubernetes/ringfence.yaml").read_text(encoding="utf-8")
+        plain = run(*template(), "--namespace=NAMESPACE", "--set=image=ringfence")
+        self.assertCountEqual(lines(edited), lines(plain))
 
     def test_values_get_the_types_that_kubernetes_requires(self) -> None:
         rendered = run(*template(), "--values", EVERYTHING, "--set=settings.history_bytes=null")
@@ -162,8 +180,8 @@ class Values(Case):
         parent = self.directory / "shop"
         run("helm", "create", parent)
         run("tar", "-xf", package("*-chart.tgz"), "-C", parent / "charts")
-        values = "--set=ringfence.enabled=true,ringfence.fullnameOverride=locks"
-        rendered = run("helm", "template", "shop", parent, values)
+        own = ("enabled=true", "fullnameOverride=locks", "tls.peerSecret=members")
+        rendered = run("helm", "template", "shop", parent, *(f"--set=ringfence.{it}" for it in own))
         objects = re.findall(r"(?m)^kind: (.*)\nmetadata:\n  name: (.*)", rendered)
         self.assertCountEqual(objects, set(objects))
         self.assertIn(("StatefulSet", "locks"), objects)
@@ -188,6 +206,8 @@ class Recipes(Case):
         self.node = Node(self, image, self.api)
         self.api.kubectl("apply", "--dry-run=server", "-f", ROOT / "cluster/kubernetes")
         self.install()
+        certificates = self.api.get("secret", "ringfence-peer-generated")["data"]
+        self.turn_roles_on_again()
         self.check_monitoring()
         self.refuse_a_risky_roll()
         self.readdress()
@@ -198,6 +218,7 @@ class Recipes(Case):
         self.inspect(backup)
         self.keep_the_volumes_if_helm_would_refuse(backup)
         self.restore(backup)
+        self.assertEqual(self.api.get("secret", "ringfence-peer-generated")["data"], certificates)
 
     def helm(self, verb: str, *options: str | Path) -> list[str | Path]:
         # No controller runs the hook's job, so helm would wait for ever.
@@ -240,7 +261,8 @@ class Recipes(Case):
             run("bash", "-ec", documented(heading), cwd=self.directory, env=self.api.env)
         for kind in ("PodMonitor", "PrometheusRule"):
             self.api.define("monitoring.coreos.com", kind)
-        run(*self.helm("install", "--values", EVERYTHING), env=self.api.env)
+        generated = "--set=tls.peerSecret="
+        run(*self.helm("install", "--values", EVERYTHING, generated), env=self.api.env)
         for pod in range(3):
             self.node.start(pod)
         self.node.await_ready(0, 1, 2)
@@ -256,6 +278,12 @@ class Recipes(Case):
         self.assertIn("may not", refusal(*self.node.shells[0], "ringfence", "--timeout=2m", *put))
         self.ringfence(*put)
         self.check(voters=3)
+
+    def turn_roles_on_again(self) -> None:
+        """A closed port refuses the job for roles, so the first pod acts although users exist."""
+        self.ringfence("access", "off")
+        self.node.roll(0)
+        wait_for("roles", lambda: '"enforced":true' in self.ringfence("--json", "access", "status"))
 
     def check_monitoring(self) -> None:
         rules = self.directory / "rules.json"
