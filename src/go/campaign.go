@@ -183,7 +183,8 @@ func (c *campaign) serve(ctx context.Context, term *Lock, work func(context.Cont
 				}
 			}()
 		}
-		return work(ctx, term)
+		_, err = term.judge(ctx, kindTerm, work)
+		return err
 	})
 	// Most code reports an ended context as context.Canceled, and drops its cause.
 	if inner := c.innerLoss.Load(); inner != nil && loss == nil && ctx.Err() == nil && errors.Is(err, context.Canceled) {

@@ -57,6 +57,8 @@ type claim struct {
 	maxHold     *time.Duration
 	maxIdle     *time.Duration
 	keep        *time.Duration
+	period      *Period
+	zone        **time.Location
 	skipsIfBusy bool
 	mode        pb.LockMode
 	permits     uint32
@@ -107,8 +109,8 @@ func (c *claim) validate() error {
 	if c.hasTwoModes {
 		return invalid("give either WithShared or WithPermits")
 	}
-	if c.keep != nil || c.skipsIfBusy {
-		return invalid("only Once takes WithKeep and WithSkipIfBusy")
+	if c.keep != nil || c.period != nil || c.zone != nil || c.skipsIfBusy {
+		return invalid("only Once takes WithPeriod, WithZone, WithKeep and WithSkipIfBusy")
 	}
 	if c.keepsGoing != nil || c.status != nil {
 		return invalid("only Lead takes WithKeepGoing, WithKeepGoingIf and WithStatus")

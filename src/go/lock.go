@@ -36,6 +36,8 @@ type Lock struct {
 // WithLock waits for a lock, runs work, and releases the lock when work returns or panics. The
 // work's context ends with ctx, and when the lock is lost. After a loss WithLock returns
 // [ErrLockLost], joined with the work's error, even if the work succeeded.
+//
+// The lock's history shows a failure if the work returns an error or panics, or if its context ends.
 func (c *Client) WithLock(ctx context.Context, name string, work func(context.Context, *Lock) error, options ...LockOption) error {
 	if work == nil {
 		return invalid("the work is nil")
@@ -46,7 +48,10 @@ func (c *Client) WithLock(ctx context.Context, name string, work func(context.Co
 	if err != nil {
 		return err
 	}
-	return withLoss(lock.run(ctx, work))
+	return withLoss(lock.run(ctx, func(ctx context.Context, lock *Lock) error {
+		_, err := lock.judge(ctx, kindJob, work)
+		return err
+	}))
 }
 
 func withLoss(err, loss error) error {

@@ -2,50 +2,46 @@ package ringfence
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	pb "ringfence/ringfencepb"
 )
 
-const (
-	// A run stays for ever if at most this many keys begin with its stem, its own claim included.
-	stemKeysMax = 1000
-	// Later runs last a week, which covers machines that start a job days late.
-	keepLater = 7 * 24 * time.Hour
-	// A frequent job has thousands of keepers, so their description is short.
-	keeperOwner = "once"
-)
-
-// Such a number is taken for a year or a time.
-var longNumber = regexp.MustCompile(`[0-9]{4}`)
+// A frequent job has thousands of keepers, so their description is short.
+const keeperOwner = "once"
 
 // WithKeep sets how long the cluster remembers a run of [Client.Once], from its start: at least
-// 500 ms. A caller that arrives later repeats the job.
-//
-// By default, the cluster remembers a job's first 1000 runs for ever, and later ones for 7 days. A
-// job's runs are the keys that share the name through the first digit of its first number of four
-// or more digits, such as "nightly/2". A run stays for ever if its name has no such number, or if
-// the caller may not read those keys.
+// 500 ms. A caller that arrives later repeats the job. Without this option or [WithPeriod], the
+// cluster remembers a run for ever.
 func WithKeep(keep time.Duration) LockOption { return func(c *claim) { c.keep = &keep } }
 
 // WithSkipIfBusy makes [Client.Once] return false instead of waiting for another caller. In an
 // outage, Once returns [ErrUnavailable] after a third of the client's timeout.
 func WithSkipIfBusy() LockOption { return func(c *claim) { c.skipsIfBusy = true } }
 
-// Once runs job under the lock of this name, unless it has succeeded on any machine. Each run needs
-// its own name, such as "nightly/2026-03-01". Once waits while another caller runs the job, and
-// through any outage. It returns true if this call has run the job and recorded its success.
+// Once runs job under the lock of this name, unless it has succeeded on any machine. For a job that
+// recurs, give [WithPeriod]. Once waits while another caller runs the job, and through any outage.
+// It returns true if this call has run the job and recorded its success.
 //
 // The next caller repeats a job that fails or panics, or whose context ends before it returns. The
 // errors are those of [Client.WithLock]. A call that has waited for longer than its run is kept
 // returns [context.DeadlineExceeded], because the cluster may have forgotten a success.
 func (c *Client) Once(ctx context.Context, name string, job func(context.Context, *Lock) error, options ...LockOption) (ran bool, err error) {
 	wanted := c.newClaim(name, options)
-	run := onceRun{client: c, mark: []byte(name + "~once"), wantedKeep: wanted.keep, called: time.Now()}
+	called := time.Now()
+	if err := wanted.applyPeriod(called); err != nil {
+		return false, err
+	}
+	run := onceRun{client: c, mark: []byte(wanted.name + "~once"), called: called}
+	if wanted.keep != nil {
+		if run.keep = *wanted.keep; checkTTL(run.keep) != nil {
+			return false, invalid("the time to keep a run must be at least 500ms, not %v", run.keep)
+		}
+	}
 	wanted.keep = nil
 	wanted.isScoped = true
 	wanted.onlyIfFree = wanted.skipsIfBusy
@@ -57,8 +53,6 @@ func (c *Client) Once(ctx context.Context, name string, job func(context.Context
 		return false, invalid("the job is nil")
 	case wanted.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE:
 		return false, invalid("one caller runs the job, so Once takes neither WithShared nor WithPermits")
-	case run.wantedKeep != nil && checkTTL(*run.wantedKeep) != nil:
-		return false, invalid("the time to keep a run must be at least 500ms, not %v", *run.wantedKeep)
 	}
 	// A finished run needs no lock. After an outage, begin reads the mark again.
 	waiting, cancel := wanted.limitWait(ctx)
@@ -100,8 +94,6 @@ type onceRun struct {
 	client *Client
 	mark   []byte
 	called time.Time
-	// The option [WithKeep], if the caller has given it.
-	wantedKeep *time.Duration
 	// How long the cluster is to remember the run; 0 means for ever.
 	keep time.Duration
 	// Unless it stays for ever, the mark expires with this session, which nobody renews after the run.
@@ -115,14 +107,8 @@ func (r *onceRun) takeTurn(ctx context.Context, lock *Lock, job func(context.Con
 		return err
 	}
 	r.hasBegun = true
-	// However the job ends, it has failed unless its success is recorded.
-	lock.claim.session.setOutcome(false)
-	if err := job(ctx, lock); err != nil {
-		return err
-	}
-	// Many jobs return nil when they are told to stop.
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	if hasFailed, err := lock.judge(ctx, kindJob, job); hasFailed {
+		return cmp.Or(err, context.Cause(ctx))
 	}
 	return r.finish(ctx, lock)
 }
@@ -142,9 +128,6 @@ func (r *onceRun) begin(ctx context.Context, lock *Lock) error {
 	var seen *uint64
 	for {
 		revision, err := r.read(ctx, lock.KV())
-		if err == nil && !r.isDone && seen == nil {
-			r.keep, err = r.timeToKeep(ctx, lock)
-		}
 		switch {
 		case err != nil || r.isDone:
 			return err
@@ -166,27 +149,6 @@ func (r *onceRun) begin(ctx context.Context, lock *Lock) error {
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// timeToKeep returns 0 for a run that stays for ever. A job's first runs do, so that a rare job
-// never runs twice. Later ones expire, so that a frequent job doesn't fill the state.
-func (r *onceRun) timeToKeep(ctx context.Context, lock *Lock) (time.Duration, error) {
-	if r.wantedKeep != nil {
-		return *r.wantedKeep, nil
-	}
-	number := longNumber.FindStringIndex(lock.Name())
-	if number == nil {
-		return 0, nil
-	}
-	stem := lock.Name()[:number[0]+1]
-	keys, err := lock.KV().read(ctx, &pb.RangeRequest{Key: []byte(stem), Prefix: true, CountOnly: true})
-	switch {
-	case err != nil && refusal(err).Reason != "FORBIDDEN":
-		return 0, err
-	case err != nil || keys.Count <= stemKeysMax:
-		return 0, nil
-	}
-	return keepLater, nil
 }
 
 // finish records the success while the lease lasts. After a stop it has the client's timeout.

@@ -38,7 +38,7 @@ type session struct {
 	end    context.CancelCauseFunc
 	// The token of the lock that the session holds, or 0.
 	token atomic.Uint64
-	// How the job under that lock has ended, for the lock's history. It is nil without a job.
+	// How the job under that lock has ended, for the lock's history. It may stay nil.
 	outcome atomic.Pointer[pb.JobOutcome]
 
 	mu       sync.Mutex
