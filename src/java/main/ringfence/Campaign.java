@@ -66,14 +66,21 @@ public final class Campaign implements AutoCloseable {
     campaign(work);
   }
 
-  /** Like {@link #run}, but in a daemon thread, which logs what it would throw. Returns this. */
+  /**
+   * Like {@link #run}, but in a daemon thread. An exception that ends the campaign reaches that
+   * thread's handler for uncaught exceptions, unless it only reports a stop. Returns this.
+   */
   public Campaign start(Work<?> work) {
     Runnable job =
         () -> {
           try {
             campaign(work);
-          } catch (Exception logged) {
-            // No caller waits for the exception. The log and lastError() have it.
+          } catch (Exception error) {
+            // No caller waits for the exception, and SLF4J may have no provider.
+            if (!isStop(error)) {
+              Thread own = Thread.currentThread();
+              own.getUncaughtExceptionHandler().uncaughtException(own, error);
+            }
           }
         };
     Thread thread = Calls.daemon("campaign", job);
@@ -111,12 +118,17 @@ public final class Campaign implements AutoCloseable {
     }
   }
 
-  private void logEnd(Throwable cause) {
+  /** Whether the program has ended the campaign, and its work hasn't failed meanwhile. */
+  private static boolean isStop(Throwable cause) {
     boolean isClosed =
         cause instanceof RingfenceException own
             && own.kind() == Kind.CLOSED
             && own.getCause() == null;
-    if (isClosed || isOwnInterrupt(cause)) {
+    return isClosed || isOwnInterrupt(cause);
+  }
+
+  private void logEnd(Throwable cause) {
+    if (isStop(cause)) {
       LOG.info("the campaign for {} has ended: {}", claimant.name(), cause.toString());
     } else {
       LOG.error("the campaign for {} has ended: {}", claimant.name(), cause.toString(), cause);
@@ -299,7 +311,7 @@ public final class Campaign implements AutoCloseable {
       long begun = System.nanoTime();
       working = this;
       try {
-        work.run(term);
+        Judge.runTerm(term, work, thrown -> isStopNotice(thrown) || isOwnInterrupt(thrown));
       } catch (Exception | Error thrown) {
         error = asException(thrown);
         wasCancelled = Interrupter.innermost().wasCancelled();

@@ -61,14 +61,22 @@ final class Interrupter implements Runnable {
   /** Throws if the work was told to stop, even if it has swallowed that interrupt. */
   void check() throws InterruptedException {
     lock.check();
-    boolean isOuterLost = false;
+    boolean isOuterLost = isOuterLost();
     for (Interrupter other = outer; other != null; other = other.outer) {
-      isOuterLost |= other.lock.isLost();
       other.run();
     }
     if (Thread.interrupted() || isOuterLost || wasCancelled()) {
       throw new InterruptedException();
     }
+  }
+
+  /** Whether {@link #check} would throw. It changes nothing. */
+  boolean wasToldToStop() {
+    return !lock.isHeld() || thread.isInterrupted() || isOuterLost() || wasCancelled();
+  }
+
+  private boolean isOuterLost() {
+    return outer != null && (outer.lock.isLost() || outer.isOuterLost());
   }
 
   /** Reads the clock, because after a pause the work may run before any timer. */

@@ -67,6 +67,10 @@ public final class LockRequest {
     return with(claim.toBuilder().setValue(Kv.bytes(value, "value")));
   }
 
+  LockRequest withName(String name) {
+    return with(claim.toBuilder().setName(Kv.bytes(name, "name")));
+  }
+
   private SessionClaim.Builder inMode(LockMode mode) {
     Settings.require(
         claim.getMode() == LockMode.LOCK_MODE_EXCLUSIVE || claim.getMode() == mode,
@@ -118,13 +122,15 @@ public final class LockRequest {
   }
 
   /**
-   * Waits for the lock, runs the work in this thread, and releases the lock.
+   * Waits for the lock, runs the work in this thread, and releases the lock. The lock's history
+   * shows a failure if the work throws, or was told to stop.
    *
    * @throws LockLostException after a loss, even if the work succeeded
    */
   public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
     Objects.requireNonNull(work, "work");
-    LockLostException loss = acquire(Limit.until(client.calls.open), Lock.Use.SCOPED).run(work);
+    Lock lock = acquire(Limit.until(client.calls.open), Lock.Use.SCOPED);
+    LockLostException loss = lock.<E>run(held -> Judge.runJob(held, work));
     if (loss != null) {
       throw loss;
     }

@@ -3,7 +3,6 @@ package ringfence;
 import com.google.protobuf.ByteString;
 import java.time.Duration;
 import java.util.List;
-import java.util.regex.Pattern;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.KvOuterClass.Compare;
 import ringfence.v1.KvOuterClass.PutRequest;
@@ -17,15 +16,6 @@ import ringfence.v1.KvOuterClass.TxnRequest;
  * refuses a run before it begins.
  */
 final class OnceRun {
-  /** A run stays for ever if at most this many keys begin with its stem, its claim included. */
-  private static final int STEM_KEYS_MAX = 1000;
-
-  /** Later runs last a week, which covers machines that start a job days late. */
-  private static final Duration KEEP_LATER = Duration.ofDays(7);
-
-  /** Such a number is taken for a year or a time. */
-  private static final Pattern LONG_NUMBER = Pattern.compile("[0-9]{4}");
-
   /** A frequent job has thousands of keepers, so their description is short. */
   private static final String KEEPER_OWNER = "once";
 
@@ -40,21 +30,18 @@ final class OnceRun {
   private final ByteString mark;
   private final Session.Moment called = Session.Moment.now();
 
-  /** Null if the caller has set no time. */
-  private final Duration wantedKeep;
-
   /** Null if the run stays for ever. */
-  private Duration keep;
+  private final Duration keep;
 
   /** Any other mark expires with this session, which nobody renews after the run. */
   private Session keeper;
 
   private boolean mayBeDone;
 
-  OnceRun(Ringfence client, String name, Duration wantedKeep) {
+  OnceRun(Ringfence client, String name, Duration keep) {
     this.client = client;
     this.name = name;
-    this.wantedKeep = wantedKeep;
+    this.keep = keep;
     mark = Kv.bytes(name + "~once", "name");
   }
 
@@ -77,13 +64,14 @@ final class OnceRun {
       if (!isDone) {
         interrupter.check();
         hasBegun = true;
-        // However the job ends, it has failed unless its success is recorded.
-        lock.session.hasSucceeded = false;
-        job.run(lock);
-        // Many jobs return normally when they are told to stop.
-        interrupter.check();
+        Judge.<E>runJob(
+            lock,
+            held -> {
+              job.run(held);
+              // Many jobs return normally when they are told to stop.
+              interrupter.check();
+            });
         // Without an answer, the history claims neither a success nor a failure.
-        lock.session.hasSucceeded = null;
         finish(lock);
         lock.session.hasSucceeded = isDone;
       }
@@ -107,9 +95,6 @@ final class OnceRun {
     Limit lease = Limit.until(lock.session.ending);
     long seen = -1;
     for (long revision = read(lease); !isDone; revision = read(lease)) {
-      if (seen < 0) {
-        keep = timeToKeep(lease);
-      }
       boolean isOld = keep != null && Duration.ofNanos(called.nanosAgo()).compareTo(keep) >= 0;
       if (revision == 0 && isOld) {
         throw new RingfenceException(
@@ -126,28 +111,6 @@ final class OnceRun {
       if (write(lock, lease, "running", unchanged)) {
         return;
       }
-    }
-  }
-
-  /**
-   * Returns null for a run that stays for ever. A job's first runs do, so that a rare job never
-   * runs twice. Later ones expire, so that a frequent job doesn't fill the state.
-   */
-  private Duration timeToKeep(Limit limit) throws InterruptedException {
-    var number = LONG_NUMBER.matcher(name);
-    if (wantedKeep != null || !number.find()) {
-      return wantedKeep;
-    }
-    var stem = Kv.bytes(name.substring(0, number.start() + 1), "name");
-    var count = RangeRequest.newBuilder().setKey(stem).setPrefix(true).setCountOnly(true).build();
-    try {
-      long keys = client.calls.call(limit, Rpc.RANGE, count).getCount();
-      return keys > STEM_KEYS_MAX ? KEEP_LATER : null;
-    } catch (RingfenceException error) {
-      if (!error.reason().equals("FORBIDDEN")) {
-        throw error;
-      }
-      return null;
     }
   }
 

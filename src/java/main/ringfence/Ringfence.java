@@ -115,9 +115,9 @@ public final class Ringfence implements AutoCloseable {
     return election(name).latch(id);
   }
 
-  /** Describes one run of a job. Each run needs its own name, such as "nightly/2026-03-01". */
+  /** Describes a job that runs once, or with {@link Once#withPeriod} once in each period. */
   public Once once(String name) {
-    return new Once(this, name, lock(name), null, Limit.FOREVER);
+    return new Once(this, name, lock(name), Once.Runs.SINGLE, Limit.FOREVER);
   }
 
   /** Describes a watch of the keys with a prefix. */

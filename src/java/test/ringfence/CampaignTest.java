@@ -14,9 +14,11 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -95,6 +97,41 @@ class CampaignTest {
     onLog("returned at once", warnings::incrementAndGet);
     boss(client).lead("me", term -> {});
     assertEquals(1, warnings.get());
+  }
+
+  /** Returns what reaches the handler for uncaught exceptions, until the campaign's thread ends. */
+  private static List<Throwable> uncaught(Ringfence client, Work<?> work) throws Exception {
+    var reported = new CopyOnWriteArrayList<Throwable>();
+    var runner = new CompletableFuture<Thread>();
+    Work<Exception> observed =
+        term -> {
+          Thread.currentThread().setUncaughtExceptionHandler((own, error) -> reported.add(error));
+          runner.complete(Thread.currentThread());
+          work.run(term);
+        };
+    boss(client).campaign("me").start(observed);
+    runner.get().join();
+    return reported;
+  }
+
+  @Test
+  void startedCampaignReportsItsErrorButNoStop(Ringfence client) throws Exception {
+    var failure = new IOException("a test");
+    Work<IOException> failing =
+        term -> {
+          throw failure;
+        };
+    assertEquals(List.of(failure), uncaught(client, failing));
+    List<Consumer<Thread>> stops = List.of(Thread::interrupt, own -> client.close());
+    for (Consumer<Thread> stop : stops) {
+      Work<RuntimeException> stopped =
+          term -> {
+            Thread own = Thread.currentThread();
+            new Thread(() -> stop.accept(own)).start();
+            term.sleep();
+          };
+      assertEquals(List.of(), uncaught(client, stopped));
+    }
   }
 
   @Test
