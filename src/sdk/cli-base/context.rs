@@ -8,6 +8,8 @@ use ringfence_client::environment::{self, Settings, SettingsError, endpoints::En
 use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error, Freshness};
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
+use crate::child::enclosing::Enclosing;
+use crate::child::environment::surrounding;
 use crate::cluster_status::{has_majority, reachable, was_removed};
 use crate::output::exit;
 use crate::output::failure::Failure;
@@ -31,6 +33,8 @@ const SHORT_CHECK: Duration = Duration::from_secs(1);
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale still work";
+const UNFENCED_STEP: &str =
+    "writes under `run` and `once` need their locks; to write without those, as in a clean-up, add --unfenced";
 
 /// The client, the output and the connection settings that a command works with.
 pub struct Context {
@@ -48,6 +52,8 @@ pub struct Context {
     pub timeout: Duration,
     /// The token that identifies the client.
     pub login: Login,
+    /// The claims of the enclosing `run` commands.
+    pub enclosing: Enclosing,
     /// The builder of `client`, for creating more clients.
     builder: ClientBuilder,
     /// Whether the cluster has answered any request of this process.
@@ -57,7 +63,10 @@ pub struct Context {
 impl Context {
     /// Makes the client. Must be called within the runtime. With `uses_variables`, the client logs
     /// in as `RINGFENCE_USER`, unless it was given a token's file.
-    pub fn new(global: &Global, uses_variables: bool) -> Result<Self, Failure> {
+    ///
+    /// The enclosing claims fence all of the client's writes, unless the command `holds_claims`.
+    /// Its own claims then fence its writes, because it may outlive the enclosing `run`.
+    pub fn new(global: &Global, uses_variables: bool, holds_claims: bool) -> Result<Self, Failure> {
         let TlsArgs { cacert, cert, cert_key } = global.tls.clone();
         let credentials = global.token.credentials.clone();
         let settings = Settings { endpoints: Some(global.endpoints.clone()), cacert, cert, cert_key, credentials };
@@ -78,13 +87,20 @@ impl Context {
         if let Ok(trace) = std::env::var("TRACEPARENT") {
             builder = builder.traceparent(move || Some(trace.clone()));
         }
+        let claims = if global.unfenced { Vec::new() } else { surrounding() };
+        if !holds_claims {
+            builder = builder.fence(claims.iter().map(|claim| claim.fence(&endpoints.0)).collect());
+        }
+        let client = builder.clone().build()?;
+        let timeout = global.timeout.unwrap_or(TIMEOUT_DEFAULT);
         Ok(Self {
-            client: builder.clone().build()?,
+            enclosing: Enclosing::new(client.with_deadline(timeout.min(STATUS_TIMEOUT)), endpoints.0.clone(), claims),
+            client,
             output: Output::new(global.json),
             endpoints,
             tls: global.tls.clone(),
             credentials: global.token.credentials.clone(),
-            timeout: global.timeout.unwrap_or(TIMEOUT_DEFAULT),
+            timeout,
             login,
             builder,
             answered: AtomicBool::new(false),
@@ -199,7 +215,11 @@ impl Context {
     /// answers the status request either, the message lists the endpoints.
     pub async fn explain(&self, mut failure: Failure) -> Failure {
         if matches!(failure.reason.as_str(), "FORBIDDEN" | "UNIDENTIFIED") {
-            return self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
+            let mut failure = self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
+            if failure.reason == "FORBIDDEN" && !self.enclosing.is_empty() {
+                failure.next += "; if it is the right to check an enclosing lock, --unfenced writes without that check";
+            }
+            return failure;
         }
         // Ask for the status only if the cluster was unavailable. Don't ask after a TLS trust
         // error, because the status request would fail in the same way.
@@ -275,6 +295,9 @@ impl From<SettingsError> for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let code = match &error {
+            Error::Refused { reason, message, .. } if reason == "NOT_HELD" => {
+                return Self::no(reason, message).next(UNFENCED_STEP);
+            }
             Error::Unavailable { .. } | Error::Timeout { .. } | Error::Untrusted { .. } => exit::UNAVAILABLE,
             Error::Unknown { .. } | Error::AnswerLost { .. } => exit::UNKNOWN,
             Error::SessionLost { .. } | Error::NotHeld { .. } => exit::NO,

@@ -107,5 +107,5 @@ mod wire;
 pub use api::*;
 pub use call::{Error, Freshness, Result, RetryPolicy, Revision, SessionId, Token};
 pub use recipes::*;
-pub use session::{Client, ClientBuilder, LOCAL_ENDPOINTS, Loss, Session, SessionOptions};
+pub use session::{Client, ClientBuilder, FenceClaim, LOCAL_ENDPOINTS, Loss, Session, SessionOptions};
 pub use wire::{Credentials, TlsOptions};

@@ -98,16 +98,16 @@ async fn dispatch(cli: Cli) -> Done {
         }
         _ => false,
     };
-    let context = Context::new(&cli.global, !logs_in_itself)?;
+    let holds_claims = cli.command.holds_claims();
+    let context = Context::new(&cli.global, !logs_in_itself, holds_claims)?;
     if !matches!(cli.command, Command::Login(_) | Command::Whoami) {
         context.login.warning().iter().for_each(|warning| context.output.warn(warning));
     }
     tokio::spawn(child::orphans::collect_always());
-    let caught = cli.command.catches_signals();
     let done = tokio::select! {
         biased;
         done = command(&context, cli.command) => done,
-        code = signals::end_first_process(), if !caught => Ok(code),
+        code = signals::end_first_process(), if !holds_claims => Ok(code),
     };
     context.client.close_write_sessions().await;
     match done {

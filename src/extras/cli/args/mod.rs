@@ -35,15 +35,16 @@ pub enum Extra {
 }
 
 impl Extra {
-    /// Whether the command handles signals itself, so that it can release its claims.
-    pub fn catches_signals(&self) -> bool {
-        matches!(
-            self,
+    /// Whether the command holds claims of its own. It then handles signals, so that it can release
+    /// them.
+    pub fn holds_claims(&self) -> bool {
+        match self {
             Self::Shards(shards::ShardsCommand::Run(_))
-                | Self::Saga(saga::SagaCommand::Work(_))
-                | Self::Stream(stream::StreamCommand::Follow(stream::FollowArgs { consumer: Some(_), .. }))
-                | Self::Service(service::ServiceCommand::Run(_))
-                | Self::Gateway(_)
-        )
+            | Self::Saga(saga::SagaCommand::Work(_))
+            | Self::Stream(stream::StreamCommand::Follow(stream::FollowArgs { consumer: Some(_), .. }))
+            | Self::Service(service::ServiceCommand::Run(_)) => true,
+            Self::Gateway(args) => args.command.is_none(),
+            _ => false,
+        }
     }
 }

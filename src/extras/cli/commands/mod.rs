@@ -12,6 +12,9 @@ use crate::context::{Context, Done};
 
 /// Runs a command of the extras, and returns its exit code.
 pub async fn run(context: &Context, command: Extra) -> Done {
+    if command.holds_claims() {
+        context.enclosing.require_held().await?;
+    }
     match command {
         Extra::Shards(command) => shards::run(context, command).await,
         Extra::Saga(command) => saga::run(context, command).await,

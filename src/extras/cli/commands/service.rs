@@ -57,7 +57,8 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
         registration.set(Health::Draining);
         std::future::pending::<Infallible>().await
     };
-    let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone())];
+    let claims = context.enclosing.variable().await;
+    let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone()), claims];
     let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise).await;
     registration.close().await;
     Ok(match ended?.ended {

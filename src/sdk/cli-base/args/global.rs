@@ -35,6 +35,10 @@ pub struct Global {
     /// [default: 10s, and longer while a transfer progresses].
     #[arg(long, global = true, value_name = "DURATION", value_parser = positive_duration)]
     pub timeout: Option<Duration>,
+    /// Write even if an enclosing `run` or `once` has lost its lock. By default, such a write is
+    /// refused (exit code 3). A `run` with this option fences its command only by its own lock.
+    #[arg(long, global = true)]
+    pub unfenced: bool,
 }
 
 fn members(text: &str) -> Result<Endpoints, String> {

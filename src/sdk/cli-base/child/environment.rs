@@ -5,7 +5,7 @@
 //! them. If `run` commands are nested, those variables describe the innermost claim. [`CLAIMS`]
 //! also lists the outer claims, so that a command can find any enclosing claim by name.
 
-use ringfence_client::{Client, Session};
+use ringfence_client::{FenceClaim, Session};
 use serde::{Deserialize, Serialize};
 
 use crate::output::failure::Failure;
@@ -35,23 +35,32 @@ pub struct Surrounding {
     pub endpoints: Vec<String>,
 }
 
-/// Returns the instance id of a client's cluster as a claim carries it.
-pub fn instance(client: &Client) -> Option<String> {
-    client.cluster_instance().map(|id| format!("{id:016x}"))
+impl Surrounding {
+    /// Describes the claim for a client with these endpoints. A claim that was made at the same
+    /// endpoints always counts, because a restore changes the cluster's instance id.
+    pub fn fence(&self, endpoints: &[String]) -> FenceClaim {
+        let instance = self.instance.as_ref().filter(|_| self.endpoints != endpoints);
+        let instance = instance.and_then(|id| u64::from_str_radix(id, 16).ok());
+        FenceClaim { name: self.name.clone(), token: self.token, instance }
+    }
+
+    pub(super) fn is(&self, session: u64, token: u64) -> bool {
+        self.token == token && self.session == session_hex(session)
+    }
 }
 
 /// Returns the environment variables for the child command of a `run` subcommand. The claim's name
 /// is stored in the variable called `variable`. For a lock set, the variables that hold a single
 /// name or token describe the set's first lock.
-pub fn variables(
+pub(super) fn variables(
     variable: &'static str,
     endpoints: &[String],
+    mut claims: Vec<Surrounding>,
     session: &Session,
     set: &[(String, u64)],
 ) -> Vec<(&'static str, String)> {
-    let instance = instance(session.client());
+    let instance = session.client().cluster_instance().map(|id| format!("{id:016x}"));
     let session = session_hex(session.id());
-    let mut claims = surrounding();
     claims.extend(set.iter().cloned().map(|(name, token)| Surrounding {
         name,
         session: session.clone(),
@@ -66,9 +75,13 @@ pub fn variables(
         (TOKEN, token.to_string()),
         (TOKENS, tokens.join(" ")),
         (SESSION, session),
-        // Plain structures always serialize.
-        (CLAIMS, serde_json::to_string(&claims).unwrap_or_default()),
+        claims_variable(&claims),
     ]
+}
+
+pub(super) fn claims_variable(claims: &[Surrounding]) -> (&'static str, String) {
+    // Plain structures always serialize.
+    (CLAIMS, serde_json::to_string(claims).unwrap_or_default())
 }
 
 /// Returns the claims of all enclosing `run` commands, the innermost last.

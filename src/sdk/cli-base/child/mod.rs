@@ -6,6 +6,7 @@
 //! the command and its caller.
 
 pub mod become_command;
+pub mod enclosing;
 pub mod environment;
 pub mod group;
 pub mod guard;

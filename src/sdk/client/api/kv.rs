@@ -14,12 +14,12 @@ use super::{
     convert::{delete_result, history, put_result, range_result, txn_result},
     keys::copy,
     options::{DeleteOptions, GetOptions, PutOptions},
-    txn::Txn,
-    types::{DeleteResult, History, KeyValue, PutResult, RangeResult, TxnResult},
+    txn::{Op, Txn},
+    types::{DeleteResult, History, KeyValue, OpResult, PutResult, RangeResult, TxnResult},
 };
 use crate::{
     call::{Error, Failure, Result, Revision, Safety, SessionId},
-    session::{Client, ReplySize, Session},
+    session::{Client, Fence, FenceClaim, ReplySize, Session},
     wire::{HasHeader as _, UnaryRequest},
 };
 
@@ -119,6 +119,10 @@ impl Kv {
         value: impl AsRef<[u8]>,
         options: PutOptions,
     ) -> Result<PutResult> {
+        if let Some(fence) = self.client.fence() {
+            let result = Box::pin(self.apply_fenced(fence, Op::put_with(key, value, options))).await?;
+            return if let OpResult::Put(result) = result { Ok(result) } else { Err(mismatch()) };
+        }
         let bound = options.session;
         let request = options.into_request(copy(key), copy(value));
         let answer = self.write("put", bound, |request_id| v1::PutRequest { request_id, ..request.clone() }).await?;
@@ -140,6 +144,10 @@ impl Kv {
     /// # Errors
     /// As [`Kv::put`].
     pub async fn delete_with(&self, options: DeleteOptions) -> Result<DeleteResult> {
+        if let Some(fence) = self.client.fence() {
+            let result = Box::pin(self.apply_fenced(fence, Op::delete_with(options))).await?;
+            return if let OpResult::Delete(result) = result { Ok(result) } else { Err(mismatch()) };
+        }
         let request = options.into_request();
         let answer =
             self.write("delete", None, |request_id| v1::DeleteRequest { request_id, ..request.clone() }).await?;
@@ -151,6 +159,25 @@ impl Kv {
     /// # Errors
     /// As [`Kv::put`]. A failed comparison isn't an error: see [`TxnResult::succeeded`].
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult> {
+        match self.client.fence().filter(|_| !txn.only_reads()) {
+            // The fence needs a transaction of its own, because a failed comparison runs `otherwise`.
+            Some(fence) => inner_result(Box::pin(self.apply_fenced(fence, Op::txn(txn))).await),
+            None => self.send_txn(txn).await,
+        }
+    }
+
+    async fn apply_fenced(&self, fence: &Fence, op: Op) -> Result<OpResult> {
+        let claims = fence.claims(&self.client).await?;
+        let txn = claims.iter().fold(Txn::new(), |txn, claim| txn.when_holds(&claim.name, claim.token));
+        match self.send_txn(txn.then(op)).await {
+            Ok(TxnResult { succeeded: false, .. }) | Err(Error::AnswerLost { succeeded: false, .. }) => {
+                Err(FenceClaim::refusal(claims))
+            }
+            answer => answer?.results.pop().ok_or_else(mismatch),
+        }
+    }
+
+    async fn send_txn(&self, txn: Txn) -> Result<TxnResult> {
         let bound = txn.bound();
         let reads = txn.only_reads();
         let request = txn.into_request();
@@ -245,6 +272,21 @@ impl Kv {
         }
         Ok(send(plan, None).await)
     }
+}
+
+/// Returns the result of a transaction that has run inside a fence's.
+pub(crate) fn inner_result(result: Result<OpResult>) -> Result<TxnResult> {
+    match result {
+        Ok(OpResult::Txn(result)) => Ok(result),
+        Ok(_) => Err(mismatch()),
+        // Its `succeeded` is that of the fence, and says nothing about the caller's branches.
+        Err(error @ Error::AnswerLost { .. }) => Err(Error::Unknown { message: error.to_string() }),
+        Err(error) => Err(error),
+    }
+}
+
+pub(crate) fn mismatch() -> Error {
+    Error::Protocol { message: "a transaction's result doesn't match its operation".to_owned() }
 }
 
 fn is_about_session(error: &Error) -> bool {

@@ -34,6 +34,7 @@ pub(crate) use convert::{claim_in, leader_view, lock_mode};
 pub(crate) use feed::Feed;
 pub(crate) use keys::copy;
 pub use kv::Kv;
+pub(crate) use kv::{inner_result, mismatch};
 pub use locks::Locks;
 pub use nodes::{ImportedNode, NodeAclEntry};
 pub use options::{DeleteOptions, GetOptions, PutOptions, SortBy, WatchOptions};

@@ -16,6 +16,7 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{
     cleanup::{self, Cleanup, CleanupGuard},
     commands::{self, CommandSender, RenewerCommand},
+    fence::{Fence, FenceClaim},
     renewer::Renewer,
     windows::Writers,
 };
@@ -45,6 +46,7 @@ pub struct ClientBuilder {
     renewals: Renewals,
     max_blocking: Option<Duration>,
     numbers_writes: bool,
+    fence: Vec<FenceClaim>,
 }
 
 /// Where a client renews and closes its sessions.
@@ -85,6 +87,13 @@ impl ClientBuilder {
     #[doc(hidden)]
     pub fn only_at(mut self, endpoint: String) -> Self {
         self.endpoints = vec![endpoint];
+        self
+    }
+
+    /// Refuses each write unless these claims hold. Only for the `ringfence` command.
+    #[doc(hidden)]
+    pub fn fence(mut self, claims: Vec<FenceClaim>) -> Self {
+        self.fence = claims;
         self
     }
 
@@ -161,8 +170,9 @@ impl ClientBuilder {
         let home = dispatcher.pulse();
         let process = matches!(self.renewals, Renewals::OnThread).then(std::process::id);
         let (writers, level) = (self.numbers_writes.then(PerRuntime::new), AtomicU32::new(0));
+        let fence = Fence::of(self.fence);
         Ok(Client {
-            shared: Arc::new(Shared { dispatcher, cleanups, commands, writers, home, process, level }),
+            shared: Arc::new(Shared { dispatcher, cleanups, commands, writers, home, process, level, fence }),
             deadline: self.deadline,
             freshness: Freshness::Linearizable,
         })
@@ -192,6 +202,7 @@ struct Shared {
     process: Option<u32>,
     /// The highest feature level that the cluster is known to have. It never decreases.
     level: AtomicU32,
+    fence: Option<Fence>,
 }
 
 impl Client {
@@ -241,6 +252,7 @@ impl Client {
             renewals: Renewals::OnThread,
             max_blocking: None,
             numbers_writes: true,
+            fence: Vec::new(),
         }
     }
 
@@ -291,7 +303,14 @@ impl Client {
         Plan { is_firm: self.deadline.is_some(), ..Plan::write(what, safety, self.out_of_time()) }
     }
 
+    pub(crate) fn fence(&self) -> Option<&Fence> {
+        self.shared.fence.as_ref()
+    }
+
     pub(crate) async fn call<Q: UnaryRequest>(&self, plan: Plan, request: Q) -> Result<Answer<Q::Answer>, Failure> {
+        if let Some(fence) = self.fence().filter(|fence| fence.covers::<Q>(&plan)) {
+            Box::pin(fence.check(self)).await.map_err(|error| Failure { error, repeated: false })?;
+        }
         self.shared.dispatcher.call(plan, |_| request.clone()).await
     }
 

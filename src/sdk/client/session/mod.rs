@@ -9,6 +9,7 @@
 mod cleanup;
 mod client;
 mod commands;
+mod fence;
 mod handle;
 mod lease;
 mod limit;
@@ -26,6 +27,8 @@ mod writers;
 
 pub(crate) use cleanup::{Cleanup, CleanupGuard};
 pub use client::{Client, ClientBuilder, LOCAL_ENDPOINTS};
+pub(crate) use fence::Fence;
+pub use fence::FenceClaim;
 pub use handle::{Session, SessionOptions};
 pub(crate) use limit::HoldLimits;
 pub use loss::Loss;

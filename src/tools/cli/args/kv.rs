@@ -157,8 +157,6 @@ pub struct PutArgs {
     /// Write only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
-    #[command(flatten)]
-    pub fence: FenceArgs,
     /// KEY and VALUE are base64.
     #[arg(long)]
     pub base64: bool,
@@ -249,8 +247,6 @@ pub struct DeleteArgs {
     /// Delete only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
-    #[command(flatten)]
-    pub fence: FenceArgs,
     /// KEY and --to are base64.
     #[arg(long)]
     pub base64: bool,
@@ -286,15 +282,4 @@ pub struct TxnArgs {
     /// Read the transaction from this file, as JSON; `-` is standard input.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["compare", "then", "otherwise"], value_parser = file("--file"))]
     pub file: Option<PathBuf>,
-    #[command(flatten)]
-    pub fence: FenceArgs,
-}
-
-/// The option of writes that may run under `lock run`, `elect run`, `shards run` or `once`.
-#[derive(Debug, Clone, Copy, Args)]
-pub struct FenceArgs {
-    /// Write even if an enclosing `run` or `once` has lost its lock. By default, such a write is
-    /// refused (exit code 3).
-    #[arg(long)]
-    pub unfenced: bool,
 }

@@ -118,7 +118,7 @@ stopped; the lock is released after the command has ended. If `ringfence` is kil
 ends, a second process kills the command. `session list` and `lock show` reveal the host, the process id and the
 program's name, not its arguments.
 
-The command's `ringfence kv put`, `delete` and `txn` are refused once the lock is lost, unless they have --unfenced.
+Every write of the command's `ringfence` is refused once the lock is lost, unless it has --unfenced.
 
 With --and and --and-shared, `ringfence` takes up to 32 locks together. Such sets can't deadlock each other. RINGFENCE_TOKENS
 lists their tokens in the order of the names, separated by spaces.

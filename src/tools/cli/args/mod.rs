@@ -199,15 +199,16 @@ Examples:
 }
 
 impl Command {
-    /// Whether the command handles signals itself, so that it can release its claims.
-    pub fn catches_signals(&self) -> bool {
+    /// Whether the command holds claims of its own. It then handles signals, so that it can release
+    /// them.
+    pub fn holds_claims(&self) -> bool {
         use elect::ElectCommand;
         use lock::LockCommand;
         match self {
             Self::Lock(LockCommand::Run(_) | LockCommand::Acquire(_) | LockCommand::Try(_))
             | Self::Elect(ElectCommand::Run(_))
             | Self::Once(_) => true,
-            Self::Extra(extra) => extra.catches_signals(),
+            Self::Extra(extra) => extra.holds_claims(),
             _ => false,
         }
     }

@@ -92,6 +92,10 @@ async fn begin(
             }
             held => held?,
         };
+        if let Err(failure) = context.enclosing.require_held().await {
+            let _ = held.give_up(context.output).await;
+            return Err(failure);
+        }
         match once.begin(held.guard()).await {
             Ok(OnceTurn::Ours(run)) => return Ok(Some((held, run))),
             Ok(OnceTurn::Finished(run)) => {

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 use super::claim_request::{Noun, Request};
 use super::waiting;
 use crate::args::RunArgs;
-use crate::child::environment;
 use crate::child::run::{self, Ended, Finished};
 use crate::context::{Context, Done};
 use crate::output::exit;
@@ -75,7 +74,7 @@ impl Held {
         let claims = self.guard.claims().iter();
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
-        let mut environment = environment::variables(variable, &context.endpoints.0, &self.session, &claims);
+        let mut environment = context.enclosing.variables(variable, &self.session, &claims).await;
         environment.extend(context.cluster_variables());
         let lost = self.ended(context.output);
         self.guard.report(JobEnd::Failed);

@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use self::failures::Failures;
 use crate::args::RunArgs;
 use crate::args::shards::{ShardsCommand, ShardsRunArgs};
+use crate::child::enclosing::Enclosing;
 use crate::child::run::{Ended, run_in_background};
 use crate::context::{Context, Done};
 use crate::errors::to_failure;
@@ -57,7 +58,7 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
     let mut signals = Signals::new()?;
     let commands = Arc::new(Commands {
         args: args.run.clone(),
-        endpoints: context.endpoints.0.clone(),
+        enclosing: context.enclosing.clone(),
         variables: context.cluster_variables(),
         output: context.output,
         signals: broadcast::Sender::new(16),
@@ -151,7 +152,7 @@ async fn take_shares(
 /// The commands of all shares.
 struct Commands {
     args: RunArgs,
-    endpoints: Vec<String>,
+    enclosing: Enclosing,
     variables: Vec<(&'static str, String)>,
     output: Output,
     signals: broadcast::Sender<Signal>,
@@ -174,7 +175,7 @@ impl Commands {
         let number = share.number();
         let _running = self.running[number as usize].lock().await;
         let claims = [(share.lock().to_owned(), share.token())];
-        let mut variables = environment::variables(environment::LOCK, &self.endpoints, share.session(), &claims);
+        let mut variables = self.enclosing.variables(environment::LOCK, share.session(), &claims).await;
         variables.extend([("RINGFENCE_SHARE", number.to_string()), ("RINGFENCE_SHARES", share.count().to_string())]);
         variables.extend(self.variables.iter().cloned());
         let over = async {

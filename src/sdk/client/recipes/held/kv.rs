@@ -6,9 +6,9 @@ use super::handle::HeldLock;
 use crate::{
     api::{
         DeleteOptions, DeleteResult, GetOptions, KeyValue, Kv, Op, OpResult, PutOptions, PutResult, RangeResult, Txn,
-        TxnResult,
+        TxnResult, inner_result, mismatch,
     },
-    call::{Error, Result},
+    call::Result,
     session::Loss,
 };
 
@@ -21,8 +21,9 @@ const DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// as long as the lease lasts.
 ///
 /// # Errors
-/// Every call fails with [`Error::NotHeld`] once the lock is lost. A write that was in flight at
-/// the loss may still have been applied, while the lock was held. Refusals are those of [`Kv`].
+/// Every call fails with [`NotHeld`](crate::Error::NotHeld) once the lock is lost. A write that was
+/// in flight at the loss may still have been applied, while the lock was held. Refusals are those
+/// of [`Kv`].
 #[derive(Clone, Copy, Debug)]
 pub struct FencedKv<'a>(&'a HeldLock);
 
@@ -85,13 +86,7 @@ impl FencedKv<'_> {
     /// Runs a transaction. The fence covers both branches, so [`TxnResult::succeeded`] reports only
     /// the transaction's own comparisons.
     pub async fn txn(self, txn: Txn) -> Result<TxnResult> {
-        match self.apply(Op::txn(txn)).await {
-            Ok(OpResult::Txn(result)) => Ok(result),
-            Ok(_) => Err(mismatch()),
-            // Its `succeeded` is that of the fence, and says nothing about the caller's branches.
-            Err(error @ Error::AnswerLost { .. }) => Err(Error::Unknown { message: error.to_string() }),
-            Err(error) => Err(error),
-        }
+        inner_result(self.apply(Op::txn(txn)).await)
     }
 
     /// Runs any one operation.
@@ -110,8 +105,4 @@ impl FencedKv<'_> {
     fn unfenced(self) -> Kv {
         self.0.session().kv().with_deadline(DEADLINE)
     }
-}
-
-fn mismatch() -> Error {
-    Error::Protocol { message: "a transaction's result doesn't match its operation".to_owned() }
 }

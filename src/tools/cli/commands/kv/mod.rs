@@ -2,8 +2,8 @@
 //! `kv list` and `kv history` have files of their own.
 
 mod common;
-mod fence;
 mod history;
+mod holds;
 pub mod list;
 mod sweep;
 pub mod txn_json;
@@ -16,7 +16,6 @@ use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Pu
 
 pub use self::common::bytes_of;
 use self::common::{no_key, odd_answer};
-use self::fence::Fence;
 use crate::args::kv::{DeleteArgs, GetArgs, KvCommand, PutArgs, TxnArgs};
 use crate::context::{Context, Done, freshness};
 use crate::options::Optional;
@@ -64,10 +63,9 @@ async fn put(context: &Context, args: PutArgs) -> Done {
         .with_flag(args.prev, PutOptions::prev)
         .with_flag(args.keep_value, PutOptions::keep_value)
         .with_flag(args.keep_session, PutOptions::keep_session);
-    let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
-    let result = match fence.is_empty() {
-        true => context.client.kv_for_single_write().put_with(key, value, options).await?,
-        false => match fence.apply(context, Op::put_with(key, value, options)).await? {
+    let result = match &args.holds {
+        None => context.client.kv_for_single_write().put_with(key, value, options).await?,
+        Some(lock) => match holds::apply(context, lock, Op::put_with(key, value, options)).await? {
             OpResult::Put(result) => result,
             _ => return Err(odd_answer()),
         },
@@ -115,10 +113,9 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
         None => (DeleteOptions::key(&key), None),
     };
     let options = if args.prev { options.prev() } else { options };
-    let fence = Fence::new(context, args.holds.as_ref(), args.fence).await?;
-    let deleted = match fence.is_empty() {
-        true => context.client.kv_for_single_write().delete_with(options).await.map_err(Failure::from),
-        false => match fence.apply(context, Op::delete_with(options)).await {
+    let deleted = match &args.holds {
+        None => context.client.kv_for_single_write().delete_with(options).await.map_err(Failure::from),
+        Some(lock) => match holds::apply(context, lock, Op::delete_with(options)).await {
             Ok(OpResult::Delete(result)) => Ok(result),
             Ok(_) => Err(odd_answer()),
             Err(failure) => Err(failure),
@@ -126,7 +123,7 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
     };
     let (result, claims_left) = match (deleted, span) {
         (Err(failure), Some(span)) if sweep::overcomes(&failure, &span, args.in_parts) => {
-            sweep::sweep(context, span, &fence, &args).await.map_err(sweep::suggest_parts)?
+            sweep::sweep(context, span, &args).await.map_err(sweep::suggest_parts)?
         }
         (Err(failure), Some(_)) => return Err(sweep::suggest_parts(failure)),
         (deleted, _) => (deleted?, 0),
@@ -159,15 +156,7 @@ async fn txn(context: &Context, args: TxnArgs) -> Done {
         })?;
         txn_json::txn(&text).map_err(|error| Failure::usage(error.to_string()).next("docs/cli.md shows the format"))?
     };
-    let fence = Fence::new(context, None, args.fence).await?;
-    let result = match fence.is_empty() {
-        true => context.client.kv_for_single_write().txn(txn.clone()).await?,
-        // The fence needs a transaction of its own, because a failed comparison runs `else`.
-        false => match fence.apply(context, Op::txn(txn.clone())).await? {
-            OpResult::Txn(result) => result,
-            _ => return Err(odd_answer()),
-        },
-    };
+    let result = context.client.kv_for_single_write().txn(txn.clone()).await?;
     context.output.either(|| shapes::txn(&result), || txn_lines(&result))?;
     let cut = cut_results(&txn, &result, "");
     if !cut.is_empty() {

@@ -12,7 +12,7 @@
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
 use super::common::odd_answer;
-use super::fence::Fence;
+use super::holds;
 use crate::args::kv::DeleteArgs;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -57,12 +57,7 @@ fn is_in_tree((from, end): &Span) -> bool {
 
 /// Deletes all keys in the range except claims. Returns the deleted keys, and the number of claims
 /// that were left in place.
-pub async fn sweep(
-    context: &Context,
-    span: Span,
-    fence: &Fence,
-    args: &DeleteArgs,
-) -> Result<(DeleteResult, u64), Failure> {
+pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(DeleteResult, u64), Failure> {
     let mut part_keys = (args.in_parts || is_in_tree(&span)).then_some(PART_KEYS_MAX);
     let (mut all, mut claims_left) = (DeleteResult::default(), 0);
     let (start, mut end) = span.clone();
@@ -76,7 +71,7 @@ pub async fn sweep(
             let options = DeleteOptions::range(start, end);
             txn = txn.then(Op::delete_with(if args.prev { options.prev() } else { options }));
         }
-        let result = match fence.commit(context, txn).await {
+        let result = match holds::commit(context, args.holds.as_ref(), txn).await {
             Err(failure) if overcomes(&failure, &span, args.in_parts) && tries < TRIES_MAX => {
                 if exceeds(&failure, PREVIOUS_BYTES) {
                     part_keys = part_keys.map(|keys| keys.div_ceil(2));
