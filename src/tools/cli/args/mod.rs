@@ -39,7 +39,7 @@ pub mod zookeeper;
 Examples:
   ringfenced --dev                                    start a development server
   ringfence kv put config/rate 100                    write a key
-  ringfence once nightly/$(date +%F) -- ./job.sh      run a job once in a fleet
+  ringfence once nightly --per day -- ./job.sh        run a job once a day in a fleet
   ringfence lock run deploy --wait 30s -- ./deploy.sh run a command under a lock
   ringfence watch config/                             follow changes
   ringfence cluster status                            show the cluster's health

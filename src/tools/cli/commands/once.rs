@@ -24,11 +24,17 @@ use crate::signals::{Signals, exit_code};
 const LAST_TRY: Duration = Duration::from_secs(2);
 
 /// Runs the command, unless it has succeeded before.
-pub async fn run(context: &Context, args: OnceArgs) -> Done {
+pub async fn run(context: &Context, mut args: OnceArgs) -> Done {
+    let mut once = context.client.once(&args.name).with_option(args.keep, Once::keep);
+    if let Some(period) = args.per {
+        once = once.per(period, args.zone.as_deref())?;
+        args.name = String::from_utf8_lossy(once.name()).into_owned();
+        args.zone = once.zone();
+    }
     let mut signals = Signals::new()?;
     let wait = if args.skip_if_busy { Some(Duration::ZERO) } else { args.hold.wait };
     let request = Request::new(Noun::Run, &args.name, HoldArgs { wait, ..args.hold }, program(&args.run.command));
-    let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
+    let Some((held, run)) = begin(context, &mut signals, &request, &once, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, environment::LOCK, &mut signals).await;
     // Drain pending signals. A service manager signals both this program and the command, and the
     // command may exit before this program has handled the signal that it received.
@@ -69,9 +75,9 @@ async fn begin(
     context: &Context,
     signals: &mut Signals,
     request: &Request<'_>,
+    once: &Once,
     args: &OnceArgs,
 ) -> Result<Option<(Held, OnceRun)>, Failure> {
-    let once = context.client.once(&args.name).with_option(args.keep, Once::keep);
     // Check first whether the run has finished, because that check needs no lock. If the check
     // fails due to an outage, continue and wait for the lock.
     let impatient = context.impatient().once(&args.name);
@@ -166,12 +172,13 @@ fn skipped(context: &Context, args: &OnceArgs) -> Result<(), Failure> {
 fn finished_before(context: &Context, args: &OnceArgs, run: &FinishedRun) -> Result<(), Failure> {
     let (name, by) = (args.name.as_str(), run.by.as_str());
     if context.output.is_json() {
-        let object = Object::new().field("name", name).field("by", by);
+        let object = Object::new().field("name", name).field("zone", args.zone.as_deref()).field("by", by);
         context.output.object(object.field("finished_wall_ms", run.finished_wall_ms))?;
     } else if !args.quiet {
         let (name, by) = (escape(name.as_bytes()), escape(by.as_bytes()));
         let when = wall_time(run.finished_wall_ms);
-        context.output.warn(&format!("`{name}` has succeeded before, at {when} by {by}"));
+        let zone = args.zone.as_ref().map(|zone| format!(" (in the time zone {zone})")).unwrap_or_default();
+        context.output.warn(&format!("`{name}`{zone} has succeeded before, at {when} by {by}"));
     }
     Ok(())
 }
