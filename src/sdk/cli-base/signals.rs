@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use nix::sys::signal::{SigSet, Signal, kill, raise};
 use nix::unistd::{Pid, getppid};
 use ringfence_machine::signals::{Action, is_ignored, record_sender};
@@ -128,10 +129,13 @@ impl Signals {
         self.asked_to_end
     }
 
-    /// Whether a signal may have cut a command's work short. Unlike [`Signals::asked_to_end`], this
-    /// counts SIGHUP.
-    pub fn interrupted(&self) -> bool {
-        self.asked_to_end || self.hung_up
+    /// Whether a signal may have cut short the command that has just ended. Unlike
+    /// [`Signals::asked_to_end`], this counts a SIGHUP since the last call.
+    pub fn take_interruption(&mut self) -> bool {
+        // A service manager signals both this program and the command, and the command may exit
+        // before this program has handled its own signal.
+        while self.next().now_or_never().is_some() {}
+        std::mem::take(&mut self.hung_up) || self.asked_to_end
     }
 
     /// Returns the next signal that asks this program to end. Cancel safe.

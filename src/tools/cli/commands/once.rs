@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use nix::sys::signal::Signal;
 use ringfence_client::{Error, FinishedRun, JobEnd, Once, OnceRun, OnceTurn};
 
@@ -11,7 +10,7 @@ use crate::args::once::OnceArgs;
 use crate::child::environment;
 use crate::context::{Context, Done};
 use crate::holding::claim_request::{Noun, Request};
-use crate::holding::hold::{self, Held};
+use crate::holding::hold::{self, Exit, Held};
 use crate::options::Optional;
 use crate::output::exit;
 use crate::output::failure::Failure;
@@ -36,16 +35,10 @@ pub async fn run(context: &Context, mut args: OnceArgs) -> Done {
     let request = Request::new(Noun::Run, &args.name, HoldArgs { wait, ..args.hold }, program(&args.run.command));
     let Some((held, run)) = begin(context, &mut signals, &request, &once, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, environment::LOCK, &mut signals).await;
-    // Drain pending signals. A service manager signals both this program and the command, and the
-    // command may exit before this program has handled the signal that it received.
-    while signals.next().now_or_never().is_some() {}
     let code = match ended {
-        Ok(Ok(exit::DONE)) if signals.interrupted() => {
-            held.guard().report(JobEnd::Failed);
-            Err(cut_short(&args))
-        }
-        Ok(Ok(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
-        Ok(Ok(code)) => Ok(code),
+        Ok(Ok(Exit { end, .. })) if end.is_success() => return finish(context, &mut signals, &args, held, run).await,
+        Ok(Ok(Exit { code: exit::DONE, .. })) => Err(cut_short(&args)),
+        Ok(Ok(Exit { code, .. })) => Ok(code),
         Ok(Err(end)) => {
             let failure =
                 held.failure(&end).next("the next caller runs it again; fence the command's writes with its token");

@@ -32,6 +32,13 @@ pub struct Held {
     outlived_exit: OnceLock<u8>,
 }
 
+/// The end of a command that has exited under its claim.
+#[derive(Clone, Copy)]
+pub struct Exit {
+    pub code: u8,
+    pub end: JobEnd,
+}
+
 /// Why the work under a claim must stop.
 pub enum End {
     Lost(Loss),
@@ -70,7 +77,7 @@ impl Held {
         args: &RunArgs,
         variable: &'static str,
         signals: &mut Signals,
-    ) -> Result<Result<u8, End>, Failure> {
+    ) -> Result<Result<Exit, End>, Failure> {
         let claims = self.guard.claims().iter();
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
@@ -80,19 +87,21 @@ impl Held {
         self.guard.report(JobEnd::Failed);
         let Finished { ended, signal, left_processes } =
             run::run(args, &environment, Some(&self.session), signals, lost).await?;
-        self.guard.report(match (&ended, signal) {
-            (Ended::Exited(_), Some(signal)) => JobEnd::Killed { signal: signal.cast_unsigned() },
-            (Ended::Exited(code), None) => JobEnd::Exited { code: *code, was_signalled: false },
-            (Ended::Lost(_) | Ended::Expiring, _) => JobEnd::Unknown,
-        });
-        if let (Ended::Exited(code), true) = (&ended, left_processes) {
-            let _ = self.outlived_exit.set(*code);
-        }
-        Ok(match ended {
+        let code = match ended {
             Ended::Exited(code) => Ok(code),
             Ended::Lost(end) => Err(end),
             Ended::Expiring => Err(End::Lost(Loss::Lapsed)),
-        })
+        };
+        if let (Ok(code), true) = (&code, left_processes) {
+            let _ = self.outlived_exit.set(*code);
+        }
+        let was_signalled = signals.take_interruption();
+        let exit = code.map(|code| match signal {
+            Some(signal) => Exit { code, end: JobEnd::Killed { signal: signal.cast_unsigned() } },
+            None => Exit { code, end: JobEnd::Exited { code, was_signalled } },
+        });
+        self.guard.report(exit.as_ref().map_or(JobEnd::Unknown, |exit| exit.end));
+        Ok(exit)
     }
 
     /// Waits until the claim is lost, or should be handed over. Cancel safe.
@@ -246,7 +255,7 @@ pub async fn run_command(
     signals: &mut Signals,
 ) -> Result<Outcome, Failure> {
     match held.run(context, args, variable, signals).await {
-        Ok(Ok(code)) => Ok(Outcome::Exited(code, held.give_up(context.output).await)),
+        Ok(Ok(exit)) => Ok(Outcome::Exited(exit.code, held.give_up(context.output).await)),
         Ok(Err(end)) => {
             let failure = held.failure(&end);
             held.clean_up(&end, context.output).await;
