@@ -59,12 +59,22 @@ impl Lease {
 
     /// Waits until a command may start, which needs more of the lease than its grace takes. Never
     /// returns if the session ends first.
+    ///
+    /// A waiter that has missed a renewal renews first, or its command could get TERM at once. The
+    /// first renewal may itself be old when an outage ends. A slow cluster may never do better.
     pub async fn ready(&self) {
-        while self.until_term().is_zero() {
+        let mut renewals = 0;
+        while self.until_term().is_zero() || (renewals < 2 && self.has_missed_renewal()) {
+            renewals += 1;
             if self.session.renew().await.is_err() {
                 pending::<()>().await;
             }
         }
+    }
+
+    /// A waiter renews after each third of the TTL, so it usually has more than this left.
+    fn has_missed_renewal(&self) -> bool {
+        self.session.remaining() < self.session.ttl() / 5 * 3
     }
 
     /// Waits until TERM is due. Never returns for a closed session, whose holder reports the cause.
