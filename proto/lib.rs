@@ -57,3 +57,7 @@ pub const IMPATIENT: &str = "ringfence-impatient";
 /// `Session.Close` or `Lock.Release`, so that the history shows a loss. The value is the cause, in
 /// a short word: `unrenewed` says that the lease ran out before a renewal was confirmed.
 pub const GAVE_UP: &str = "ringfence-gave-up";
+
+/// A holder that had to stop its command's last processes adds this metadata key to its
+/// `Session.Close` or `Lock.Release`. The value lists their names, for the history.
+pub const STOPPED: &str = "ringfence-stopped";

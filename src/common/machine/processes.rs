@@ -113,6 +113,17 @@ pub fn environment(id: i32) -> Option<Vec<u8>> {
     read_threads(id, "environ").find(|variables| !variables.is_empty())
 }
 
+/// Returns the name of a process's program, without its folder.
+pub fn name(id: i32) -> Option<String> {
+    let name = match Table::OWN {
+        Table::Proc => fs::read(format!("/proc/{id}/comm")).ok()?,
+        Table::Ps => {
+            std::process::Command::new("ps").args(["-o", "comm=", "-p", &id.to_string()]).output().ok()?.stdout
+        }
+    };
+    Some(String::from_utf8_lossy(&name).trim_end().rsplit('/').next()?.to_owned())
+}
+
 fn read_threads(id: i32, file: &str) -> impl Iterator<Item = Vec<u8>> {
     let threads = fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten();
     threads.filter_map(move |thread| fs::read(thread.path().join(file)).ok())

@@ -37,7 +37,8 @@ pub struct Hold<T> {
     pub user: T,
     /// The user whose request ended the claim; empty if the entry names none.
     pub by: T,
-    /// An operator's reason, or the holder's cause for giving up; may be empty.
+    /// An operator's reason, or the holder's cause for giving up; may be empty. With an outcome,
+    /// the programs that the holder had to stop.
     pub reason: T,
     /// The start of the claim's value.
     pub value: T,
@@ -90,7 +91,11 @@ fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a T
     let EndedBy::Request(position) = tenure.ended_by else { return hold };
     // Another user can't speak for the holder, and a waiter has done no work.
     let is_holders_word = hold.granted_wall_ms.is_some() && !hold.is_lost();
-    Hold { outcome: entry.requests[position].outcome.filter(|_| is_holders_word).map(message), ..hold }
+    let outcome = entry.requests[position].outcome.filter(|_| is_holders_word).map(message);
+    match remark::on(&entry.requests, position) {
+        Some(Remark::Stopped(names)) if outcome.is_some() => Hold { outcome, reason: names.as_bytes(), ..hold },
+        _ => Hold { outcome, ..hold },
+    }
 }
 
 fn message(outcome: JobOutcome) -> v1::JobOutcome {

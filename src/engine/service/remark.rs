@@ -12,6 +12,7 @@ const CAUSE_BYTES_MAX: usize = 64;
 // Stored logs contain these prefixes.
 const GAVE_UP: &str = "gave up: ";
 const FORCED: &str = "forced: ";
+const STOPPED: &str = "stopped: ";
 
 /// Why a request ends a claim or a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,15 +21,20 @@ pub enum Remark<T = String> {
     GaveUp(T),
     /// An operator closes another client's session, for this reason. It may be empty.
     Forced(T),
+    /// The holder had to stop these programs after its command had ended.
+    Stopped(T),
 }
 
 impl Remark {
     /// Reads the value of [`ringfence_proto::GAVE_UP`]. Accepts any bytes, because a close must not
     /// fail over its remark. A blank value says nothing.
     pub fn gave_up(value: &[u8]) -> Option<Self> {
-        let letter = |byte: &u8| if matches!(byte, b' '..=b'~') { char::from(byte.to_ascii_lowercase()) } else { '?' };
-        let cause: String = value.trim_ascii().iter().take(CAUSE_BYTES_MAX).map(letter).collect();
-        (!cause.is_empty()).then_some(Self::GaveUp(cause))
+        printable(value).map(|cause| Self::GaveUp(cause.to_ascii_lowercase()))
+    }
+
+    /// Like [`Remark::gave_up`], for the value of [`ringfence_proto::STOPPED`].
+    pub fn stopped(value: &[u8]) -> Option<Self> {
+        printable(value).map(Self::Stopped)
     }
 
     /// Returns the request to put after `explained`, if that is a close or a release.
@@ -36,9 +42,16 @@ impl Remark {
         let text = match self {
             Self::GaveUp(cause) => format!("{GAVE_UP}{cause}"),
             Self::Forced(reason) => format!("{FORCED}{reason}"),
+            Self::Stopped(names) => format!("{STOPPED}{names}"),
         };
         Some(Command::AttachSession { id: session_of(explained)?, password: text.into(), connection: 0 }.into())
     }
+}
+
+fn printable(value: &[u8]) -> Option<String> {
+    let letter = |byte: &u8| if matches!(byte, b' '..=b'~') { char::from(*byte) } else { '?' };
+    let text: String = value.trim_ascii().iter().take(CAUSE_BYTES_MAX).map(letter).collect();
+    (!text.is_empty()).then_some(text)
 }
 
 pub(crate) fn is_remark(request: &Request) -> bool {
@@ -51,7 +64,9 @@ pub(crate) fn on(requests: &[Request], position: usize) -> Option<Remark<&str>> 
         return None;
     };
     let text = str::from_utf8(password).ok().filter(|_| session_of(&requests[position].command) == Some(*id))?;
-    text.strip_prefix(GAVE_UP).map(Remark::GaveUp).or_else(|| text.strip_prefix(FORCED).map(Remark::Forced))
+    let remark = text.strip_prefix(GAVE_UP).map(Remark::GaveUp);
+    let remark = remark.or_else(|| text.strip_prefix(FORCED).map(Remark::Forced));
+    remark.or_else(|| text.strip_prefix(STOPPED).map(Remark::Stopped))
 }
 
 fn session_of(command: &Command) -> Option<SessionId> {

@@ -56,7 +56,8 @@ pub(crate) fn statement<T>(request: &Request<T>, outcome: Option<v1::JobOutcome>
         Message::ExitCode(code) => JobOutcome::ExitCode(code),
         Message::Signal(signal) => JobOutcome::Signal(signal),
     });
-    Statement { remark: gave_up(request), outcome }
+    let stopped = || Remark::stopped(request.metadata().get(ringfence_proto::STOPPED)?.as_encoded_bytes());
+    Statement { remark: gave_up(request).or_else(stopped), outcome }
 }
 
 /// Converts a required session id.

@@ -59,7 +59,7 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
     };
     let claims = context.enclosing.variable().await;
     let environment = [("RINGFENCE_SERVICE", args.name.clone()), ("RINGFENCE_ADDRESS", args.address.clone()), claims];
-    let ended = run::run(&args.run, &environment, None, &mut forwarded, supervise).await;
+    let ended = run::run(&args.run, context.output, &environment, None, &mut forwarded, supervise).await;
     registration.close().await;
     Ok(match ended?.ended {
         Ended::Exited(code) => code,

@@ -30,8 +30,8 @@ pub struct TtlArgs {
 /// The child command of `lock run` and similar commands, and its grace period.
 #[derive(Debug, Clone, Args)]
 pub struct RunArgs {
-    /// Time between TERM and KILL for a command that must stop. The end of its lease cuts that
-    /// short.
+    /// Time for a command's last processes to finish after its exit, and between TERM and KILL. The
+    /// end of its lease cuts both short.
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
     pub grace: Duration,
     /// The command, with its arguments.

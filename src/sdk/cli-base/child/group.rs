@@ -7,6 +7,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use ringfence_machine::descendants::{Descendants, Snapshot};
+use ringfence_machine::processes::{self, State, Table};
 use tokio::process::Child;
 
 use super::guard::{self, Watch};
@@ -28,6 +29,8 @@ pub struct Group {
     descendants: Descendants,
     was_asked_to_end: bool,
     is_suspended: bool,
+    /// All processes are known to have ended, which saves another search.
+    has_ended: bool,
 }
 
 impl Drop for Group {
@@ -44,7 +47,7 @@ impl Group {
         let mut descendants = Descendants::new(&watch.mark());
         descendants.group = Some(id);
         descendants.orphans_since = orphans_since;
-        Self { id, watch, descendants, was_asked_to_end: false, is_suspended: false }
+        Self { id, watch, descendants, was_asked_to_end: false, is_suspended: false, has_ended: false }
     }
 
     /// Whether a forwarded signal has asked the command to end.
@@ -113,23 +116,41 @@ impl Group {
         killpg(self.id, None) == Err(Errno::ESRCH) && self.outside().is_empty()
     }
 
-    /// Sends TERM to all remaining processes, and KILL after the grace period or at the lease's
-    /// end. Returns whether the command had exited and left processes running.
+    /// Whether the command has exited by itself, and has left processes that may finish their work.
     ///
-    /// A command that exited by itself may have started a daemon on purpose, so daemons are left
-    /// running in that case.
-    pub async fn end(&mut self, child: &mut Child, grace: Duration) -> bool {
-        let status = child.try_wait().ok().flatten();
-        if !self.was_asked_to_end && status.is_some_and(|status| status.code().is_some()) {
-            self.descendants.spare_daemons();
+    /// Such a command may have started a daemon on purpose, so daemons are spared from now on.
+    pub fn has_last_processes(&mut self, child: &mut Child) -> bool {
+        let has_exited = child.try_wait().ok().flatten().is_some_and(|status| status.code().is_some());
+        if self.was_asked_to_end || !has_exited {
+            return false;
         }
-        let has_processes = !self.is_empty();
-        if has_processes && !self.terminate(child, grace).await {
+        self.descendants.spare_daemons();
+        self.has_ended = self.is_empty();
+        !self.has_ended
+    }
+
+    /// Waits for the last processes, and returns the ids and names of those that outlast `grace`.
+    /// Cancel safe.
+    pub async fn outlasting(&mut self, child: &mut Child, grace: Duration) -> Vec<(i32, String)> {
+        self.has_ended = tokio::time::timeout(grace, self.emptied(child, &[])).await.is_ok();
+        if self.has_ended {
+            return Vec::new();
+        }
+        let outside = self.outside();
+        let members = Table::OWN.below(Pid::this().as_raw()).into_iter();
+        let members = members.filter(|process| process.group == self.id.as_raw() && process.state != State::Zombie);
+        let ids = members.map(|process| process.id).chain(outside.into_iter().map(Pid::as_raw));
+        ids.filter_map(|id| Some((id, processes::name(id)?))).collect()
+    }
+
+    /// Sends TERM to all remaining processes, and KILL after the grace period or at the lease's
+    /// end.
+    pub async fn end(&mut self, child: &mut Child, grace: Duration) {
+        if !self.has_ended && !self.is_empty() && !self.terminate(child, grace).await {
             self.send_to_all(&[Signal::SIGKILL]);
             let _ = tokio::time::timeout(KILL_WAIT, self.emptied(child, &[Signal::SIGKILL])).await;
         }
         self.watch.end();
-        has_processes && status.is_some()
     }
 
     /// Sends TERM, and returns whether all processes have ended in time.

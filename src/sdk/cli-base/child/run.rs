@@ -21,9 +21,12 @@ use super::lease::Lease;
 use super::terminal::Terminal;
 use super::{become_command, orphans};
 use crate::args::RunArgs;
-use crate::output::exit;
 use crate::output::failure::Failure;
+use crate::output::{Output, escape, exit};
 use crate::signals::{Signals, exit_code};
+
+/// A warning names at most this many of the processes that it had to stop.
+const NAMED_MAX: usize = 5;
 
 /// How a command ended.
 pub enum Ended<L> {
@@ -40,16 +43,20 @@ pub struct Finished<L> {
     pub ended: Ended<L>,
     /// The signal that ended the command, if one did.
     pub signal: Option<i32>,
-    /// Whether the command exited while some of its processes were still running.
-    pub left_processes: bool,
+    /// The command's exit code, if it exited while some of its processes were still running.
+    pub outlived_exit: Option<u8>,
+    /// The names of the processes that were stopped because they outlasted the grace period.
+    pub stopped: Vec<String>,
 }
 
 /// Runs a command in its own process group until the command exits, `lost` resolves, or the lease
-/// of `session` nears its end. Then stops the command's remaining processes with TERM, and with
-/// KILL after the grace period or at the lease's end. Forwards signals to the group. The guard
-/// stops the command if this program can't.
+/// of `session` nears its end. After an exit, the command's last processes have the grace period
+/// to finish. Then stops the remaining processes with TERM, and with KILL after another grace
+/// period or at the lease's end. Forwards signals to the group. The guard stops the command if this
+/// program can't.
 pub async fn run<L>(
     args: &RunArgs,
+    output: Output,
     environment: &[(&str, String)],
     session: Option<&Session>,
     signals: &mut Signals,
@@ -58,20 +65,20 @@ pub async fn run<L>(
     let lease = session.map(|session| Lease::new(session, args.grace));
     let mut lost = pin!(lost);
     if let Some(loss) = lost_before_start(lease.as_ref(), &mut lost).await {
-        return Ok(Finished { ended: Ended::Lost(loss), signal: None, left_processes: false });
+        return Ok(Finished { ended: Ended::Lost(loss), signal: None, outlived_exit: None, stopped: Vec::new() });
     }
     let mut job = Job::prepare().map_err(|error| Failure::io("signals", &error))?;
     let (mut child, mut group) = spawn(args, environment, lease.as_ref(), Place::Foreground)?;
     job.add(&group);
     let mut last_signal = None;
-    let stopped = loop {
+    let mut cut_short = loop {
         tokio::select! {
             biased;
             status = child.wait() => {
                 last_signal = status.ok().and_then(|status| Signal::try_from(status.signal()?).ok());
                 // The guard may have killed the command while this program was suspended.
                 let is_killed = last_signal == Some(Signal::SIGKILL) && group.watch.is_overdue();
-                break is_killed.then(|| lost.now_or_never().map_or(Ended::Expiring, Ended::Lost));
+                break is_killed.then(|| lost.as_mut().now_or_never().map_or(Ended::Expiring, Ended::Lost));
             }
             loss = &mut lost => break Some(Ended::Lost(loss)),
             () = expiring(lease.as_ref()) => break Some(Ended::Expiring),
@@ -85,22 +92,35 @@ pub async fn run<L>(
     };
     let mut terminal = job.into_terminal();
     let is_interrupted = terminal.as_mut().is_some_and(|it| it.end_witness(last_signal == Some(Signal::SIGINT)));
-    let left_processes = group.end(&mut child, args.grace).await;
+    let mut outlived_exit = None;
+    let mut stopped = Vec::new();
+    if group.has_last_processes(&mut child) && cut_short.is_none() && !is_interrupted {
+        outlived_exit = code(child.try_wait()).ok();
+        // Ctrl-C must now reach this program, because it cuts the job short.
+        terminal.take().into_iter().for_each(Terminal::close);
+        let interruption = async { _ = signals.next_end().await };
+        match finish(args, output, &mut group, &mut child, cut_off(lease.as_ref(), lost), interruption).await {
+            Ok(names) => stopped = names,
+            Err(end) => cut_short = Some(end),
+        }
+    }
+    group.end(&mut child, args.grace).await;
     terminal.into_iter().for_each(Terminal::close);
     // This may end a calling script, whose shell then takes the terminal. So it comes last.
     if is_interrupted {
         signals.share_interrupt();
     }
     signals.note_command_end();
-    let ended = stopped.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)?;
+    let ended = cut_short.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)?;
     let signal = child.try_wait().ok().flatten().and_then(|status| status.signal());
-    Ok(Finished { ended, signal, left_processes })
+    Ok(Finished { ended, signal, outlived_exit, stopped })
 }
 
 /// Like [`run`], but without the terminal and standard input, so that many commands can run at
 /// once.
 pub async fn run_in_background<L>(
     args: &RunArgs,
+    output: Output,
     environment: &[(&str, String)],
     session: Option<&Session>,
     mut signals: broadcast::Receiver<Signal>,
@@ -112,7 +132,7 @@ pub async fn run_in_background<L>(
         return Ok(Ended::Lost(loss));
     }
     let (mut child, mut group) = spawn(args, environment, lease.as_ref(), Place::Background)?;
-    let stopped = loop {
+    let mut cut_short = loop {
         tokio::select! {
             biased;
             loss = &mut lost => break Some(Ended::Lost(loss)),
@@ -121,8 +141,50 @@ pub async fn run_in_background<L>(
             Ok(signal) = signals.recv() => group.forward(signal),
         }
     };
+    if group.has_last_processes(&mut child) && cut_short.is_none() {
+        cut_short = finish(args, output, &mut group, &mut child, cut_off(lease.as_ref(), lost), pending()).await.err();
+    }
     group.end(&mut child, args.grace).await;
-    stopped.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)
+    cut_short.map_or_else(|| code(child.try_wait()).map(Ended::Exited), Ok)
+}
+
+/// Lets a command's last processes finish, such as the compressor of its output. Warns of those
+/// that outlast the grace period, and returns their names.
+async fn finish<L>(
+    args: &RunArgs,
+    output: Output,
+    group: &mut Group,
+    child: &mut Child,
+    cut_off: impl Future<Output = Ended<L>>,
+    interruption: impl Future<Output = ()>,
+) -> Result<Vec<String>, Ended<L>> {
+    let left = tokio::select! {
+        biased;
+        end = cut_off => return Err(end),
+        () = interruption => Vec::new(),
+        left = group.outlasting(child, args.grace) => left,
+    };
+    if !left.is_empty() {
+        let describe = |(id, name): &(i32, String)| format!("{} (process {id})", escape(name.as_bytes()));
+        let named: Vec<_> = left.iter().take(NAMED_MAX).map(describe).collect();
+        let more = if left.len() > NAMED_MAX { format!(" and {} more", left.len() - NAMED_MAX) } else { String::new() };
+        output.warn(&format!(
+            "stopping {}{more}, which still ran {} after the command had ended; make the command wait for it, or raise \
+             --grace",
+            named.join(", "),
+            humantime::format_duration(args.grace)
+        ));
+    }
+    Ok(left.into_iter().map(|(_, name)| name).collect())
+}
+
+/// Waits until the command's processes may not go on under the claim.
+async fn cut_off<L>(lease: Option<&Lease>, lost: impl Future<Output = L>) -> Ended<L> {
+    tokio::select! {
+        biased;
+        loss = lost => Ended::Lost(loss),
+        () = expiring(lease) => Ended::Expiring,
+    }
 }
 
 /// Waits until the command may start, unless the claim is lost first. This program may have been

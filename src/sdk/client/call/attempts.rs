@@ -18,7 +18,7 @@ use super::{
     random::jitter,
     verdict::{Distrust, Subject, Trouble, Verdict, classify},
 };
-use crate::wire::{Address, GaveUp, HasHeader, Member, NO_ANSWER, UnaryRequest};
+use crate::wire::{Address, HasHeader, Member, NO_ANSWER, Remark, UnaryRequest};
 
 /// A member that has answered within this time is assumed to be alive.
 const ALIVE_MAX: Duration = Duration::from_secs(3);
@@ -74,10 +74,11 @@ impl Dispatcher {
         self: &Arc<Self>,
         plan: Plan,
         request: Q,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
     ) -> Result<Answer<Q::Answer>, Failure> {
         self.attempt(plan, |Attempt { member, timeout, .. }| {
             let request = request.clone();
+            let cause = cause.clone();
             async move { member.release(request, cause, timeout).await }
         })
         .await

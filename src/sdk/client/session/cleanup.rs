@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{
     call::{Dispatcher, Error, Failure, Plan, Safety, SessionId, Token},
-    wire::{GaveUp, UnaryRequest},
+    wire::{Remark, UnaryRequest},
 };
 
 /// The timeout of one cleanup attempt, which is one call with all of that call's retries.
@@ -49,7 +49,7 @@ pub(crate) enum Cleanup {
     Close {
         session: SessionId,
         ttl: Duration,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
         outcome: Option<v1::JobOutcome>,
     },
     /// Closes a session that may or may not exist: the request to open it and make its first claim
@@ -61,7 +61,7 @@ pub(crate) enum Cleanup {
         name: Bytes,
         session: SessionId,
         token: Token,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
         outcome: Option<v1::JobOutcome>,
     },
     /// Withdraws the claim of a cancelled wait. The request that makes the claim may not have
@@ -70,7 +70,7 @@ pub(crate) enum Cleanup {
         name: Bytes,
         session: SessionId,
         suffix: Bytes,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
     },
     /// Drops the sender once all earlier cleanups have had their first attempt.
     Flush(UnboundedSender<()>),
@@ -180,16 +180,16 @@ impl Cleaner {
 
     /// Sends a cleanup request several times, because the original request, which the cleanup must
     /// undo, may still be in flight.
-    async fn repeat<Q: UnaryRequest>(&self, request: Q, cause: Option<GaveUp>, mut first: FirstAttempt) {
+    async fn repeat<Q: UnaryRequest>(&self, request: Q, cause: Option<Remark>, mut first: FirstAttempt) {
         // A refusal may mean that the cleanup arrived before the original request. Repeat the
         // cleanup at once, because an exiting program can't wait for the pauses below.
-        if self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut first).await.is_some() {
-            self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut first).await;
+        if self.retry_until_answered(request.clone(), cause.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
+            self.retry_until_answered(request.clone(), cause.clone(), ATTEMPT_TIME_MAX, &mut first).await;
         }
         drop(first);
         for pause in RELEASE_AGAIN_AFTER {
             sleep(pause).await;
-            self.retry_until_answered(request.clone(), cause, ATTEMPT_TIME_MAX, &mut None).await;
+            self.retry_until_answered(request.clone(), cause.clone(), ATTEMPT_TIME_MAX, &mut None).await;
         }
     }
 
@@ -197,24 +197,24 @@ impl Cleaner {
     async fn retry_until_answered<Q: UnaryRequest>(
         &self,
         request: Q,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
         time: Duration,
         first: &mut FirstAttempt,
     ) -> Option<Failure> {
-        let mut failure = self.attempt(request.clone(), cause, time).await;
+        let mut failure = self.attempt(request.clone(), cause.clone(), time).await;
         if is_unanswered(failure.as_ref()) {
             first.take();
             let _turn = self.turn.lock().await;
             let is_wanted = || self.orphaned.get().is_none_or(|since| since.elapsed() < TIME_WITHOUT_CLIENT);
             while is_unanswered(failure.as_ref()) && is_wanted() {
                 sleep(if is_token_stale(failure.as_ref()) { STALE_TOKEN_PAUSE } else { ATTEMPT_PAUSE }).await;
-                failure = self.attempt(request.clone(), cause, ATTEMPT_TIME_MAX).await;
+                failure = self.attempt(request.clone(), cause.clone(), ATTEMPT_TIME_MAX).await;
             }
         }
         failure.inspect(|failure| tracing::debug!(error = %failure.error, "a cleanup in the background failed"))
     }
 
-    async fn attempt<Q: UnaryRequest>(&self, request: Q, cause: Option<GaveUp>, time: Duration) -> Option<Failure> {
+    async fn attempt<Q: UnaryRequest>(&self, request: Q, cause: Option<Remark>, time: Duration) -> Option<Failure> {
         let plan = Plan::write("cleanup", Safety::Idempotent, Instant::now() + time);
         self.dispatcher.release(plan, request, cause).await.err()
     }

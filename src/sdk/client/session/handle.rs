@@ -278,7 +278,7 @@ impl Session {
         let mut guard = inner.client.clean_up_later(inner.closing(outcome));
         let request = v1::SessionCloseRequest { session_id: self.id(), outcome };
         let plan = inner.client.write("close session", Safety::Idempotent).about(self.id(), 0);
-        let closed = inner.client.dispatcher().release(plan, request, inner.lease.gave_up()).await;
+        let closed = inner.client.dispatcher().release(plan, request, inner.lease.remark()).await;
         if matches!(closed, Ok(_) | Err(Failure { error: Error::SessionLost { .. }, .. })) {
             guard.disarm();
         }
@@ -301,7 +301,7 @@ impl Session {
             name: name.clone(),
             session: self.id(),
             suffix: suffix.clone(),
-            cause: self.lease().gave_up(),
+            cause: self.lease().remark(),
         }
     }
 
@@ -358,7 +358,7 @@ impl Drop for WriteNumber<'_> {
 
 impl Inner {
     fn closing(&self, outcome: Option<v1::JobOutcome>) -> Cleanup {
-        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl, cause: self.lease.gave_up(), outcome }
+        Cleanup::Close { session: self.lease.id, ttl: self.lease.ttl, cause: self.lease.remark(), outcome }
     }
 
     fn close_soon(&self, outcome: Option<v1::JobOutcome>) {

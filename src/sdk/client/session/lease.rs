@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     call::{Moment, Pulse, SessionId, Token},
-    wire::GaveUp,
+    wire::Remark,
 };
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
@@ -67,6 +67,8 @@ struct State {
     /// the limit.
     limit: Option<Limit>,
     awaited: Option<AwaitedGrant>,
+    /// The programs that the holder had to stop after its command.
+    stopped: Option<Arc<str>>,
 }
 
 impl State {
@@ -88,7 +90,7 @@ struct AwaitedGrant {
 impl Lease {
     /// Creates the lease of a session whose opening request was sent at `sent`.
     pub(crate) fn new(id: SessionId, ttl: Duration, sent: Moment) -> Self {
-        let state = State { until: lease_end(sent, ttl), over: None, limit: None, awaited: None };
+        let state = State { until: lease_end(sent, ttl), over: None, limit: None, awaited: None, stopped: None };
         Self {
             id,
             ttl,
@@ -281,12 +283,18 @@ impl Lease {
         self.state.lock().over
     }
 
-    /// Says why the holder has lost its claims by its own clock, which the cluster can't know.
-    pub(crate) fn gave_up(&self) -> Option<GaveUp> {
+    pub(super) fn note_stopped(&self, names: &str) {
+        self.state.lock().stopped = Some(names.into());
+    }
+
+    /// Says what the cluster can't know: why the holder has lost its claims by its own clock, or
+    /// else which programs it had to stop.
+    pub(crate) fn remark(&self) -> Option<Remark> {
         match self.limit_reached() {
-            Some(Loss::Idle) => Some(GaveUp::MaxIdle),
-            Some(_) => Some(GaveUp::MaxHold),
-            None => (self.over() == Some(Loss::Lapsed)).then_some(GaveUp::Unrenewed),
+            Some(Loss::Idle) => Some(Remark::MaxIdle),
+            Some(_) => Some(Remark::MaxHold),
+            None if self.over() == Some(Loss::Lapsed) => Some(Remark::Unrenewed),
+            None => self.state.lock().stopped.clone().map(Remark::Stopped),
         }
     }
 

@@ -401,8 +401,7 @@ impl Renewer {
                 && let Some(cleanups) = cleanups.upgrade()
             {
                 let ttl = entry.lease.ttl;
-                let _ =
-                    cleanups.send(Cleanup::Close { session: *id, ttl, cause: entry.lease.gave_up(), outcome: None });
+                let _ = cleanups.send(Cleanup::Close { session: *id, ttl, cause: entry.lease.remark(), outcome: None });
             }
             over.is_some() || hangs(&entry.lease, self.max_blocking)
         });

@@ -32,10 +32,10 @@ use tonic::{Request, Response, Status, transport::Endpoint};
 use super::{
     address::Address,
     dial::{self, Caller, Channel, Dialer, Lookup},
-    gave_up::GaveUp,
     links::{Links, OpenWatch},
     millis::millis,
     progress::Progress,
+    remark::Remark,
     requests::{MESSAGE_BYTES_MAX, UnaryRequest},
 };
 
@@ -206,7 +206,7 @@ impl Member {
     pub(crate) fn release<Q: UnaryRequest>(
         &self,
         request: Q,
-        cause: Option<GaveUp>,
+        cause: Option<Remark>,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Q::Answer, Status>> {
         let Some(cause) = cause else { return self.ask(request, timeout) };

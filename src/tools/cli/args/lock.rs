@@ -112,8 +112,8 @@ lock's session instead: `ringfence session close ID`.")]
 
 const RUN_HELP: &str = "\
 The command gets RINGFENCE_LOCK (the name), RINGFENCE_TOKEN (the fencing token), RINGFENCE_SESSION and
-RINGFENCE_ENDPOINTS. It runs in its own process group. The whole group is stopped when the lock is lost or the command
-itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are forwarded, and resume a command that is
+RINGFENCE_ENDPOINTS. It runs in its own process group. The whole group is stopped when the lock is lost, or --grace after
+the command itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are forwarded, and resume a command that is
 stopped; the lock is released after the command has ended. If `ringfence` is killed, or is suspended until its lease
 ends, a second process kills the command. `session list` and `lock show` reveal the host, the process id and the
 program's name, not its arguments.

@@ -85,16 +85,17 @@ impl Held {
         environment.extend(context.cluster_variables());
         let lost = self.ended(context.output);
         self.guard.report(JobEnd::Failed);
-        let Finished { ended, signal, left_processes } =
-            run::run(args, &environment, Some(&self.session), signals, lost).await?;
+        let Finished { ended, signal, outlived_exit, stopped } =
+            run::run(args, context.output, &environment, Some(&self.session), signals, lost).await?;
         let code = match ended {
             Ended::Exited(code) => Ok(code),
             Ended::Lost(end) => Err(end),
             Ended::Expiring => Err(End::Lost(Loss::Lapsed)),
         };
-        if let (Ok(code), true) = (&code, left_processes) {
-            let _ = self.outlived_exit.set(*code);
+        if let Some(code) = outlived_exit {
+            let _ = self.outlived_exit.set(code);
         }
+        self.session.note_stopped(&stopped);
         let was_signalled = signals.take_interruption();
         let exit = code.map(|code| match signal {
             Some(signal) => Exit { code, end: JobEnd::Killed { signal: signal.cast_unsigned() } },
@@ -140,6 +141,7 @@ impl Held {
                 return failure(format!("was handed over to {owner}, which has priority {priority}"))
                     .next("leave --yield-after out to stay the leader");
             }
+            End::Lost(Loss::HeldTooLong) if let Some(overrun) = self.overrun_after_exit() => return overrun,
             End::Lost(Loss::HeldTooLong) => {
                 let limit = humantime::format_duration(self.max_hold.unwrap_or_default());
                 return failure(format!("was lost: it was held for longer than --max-hold {limit}"))
@@ -155,7 +157,7 @@ impl Held {
     }
 
     /// Returns a failure for one special case: the command itself exited in time, but left
-    /// processes running, and `--max-hold` passed while this program was stopping them.
+    /// processes running, and `--max-hold` passed before they had ended.
     fn overrun_after_exit(&self) -> Option<Failure> {
         let (code, limit) = (self.outlived_exit.get()?, humantime::format_duration(self.max_hold?));
         if self.guard.lost().now_or_never()? != Loss::HeldTooLong {
@@ -163,7 +165,7 @@ impl Held {
         }
         let message = format!(
             "{} was held for longer than --max-hold {limit}: the command ended with exit code {code}, but left \
-             processes running that didn't stop in time after TERM",
+             processes running",
             self.words
         );
         let mut step = "make the command wait for its child processes or stop them, or lower --grace".to_owned();

@@ -155,7 +155,8 @@ fn outcome(hold: &RecordedHold, verdict: &str) -> String {
         (_, Some(signal)) => format!(": signal {signal}"),
         _ => String::new(),
     };
-    format!("{verdict} after {}{detail}", length(hold.ended_wall_ms.saturating_sub(hold.granted_wall_ms)))
+    let stopped = if hold.reason.is_empty() { String::new() } else { format!("; its holder stopped {}", hold.reason) };
+    format!("{verdict} after {}{detail}{stopped}", length(hold.ended_wall_ms.saturating_sub(hold.granted_wall_ms)))
 }
 
 fn length(ms: u64) -> String {

@@ -190,7 +190,9 @@ impl Commands {
         loop {
             let started = Instant::now();
             let signals = self.signals.subscribe();
-            let ended = run_in_background(&self.args, &variables, Some(share.session()), signals, over.clone()).await;
+            let ended =
+                run_in_background(&self.args, self.output, &variables, Some(share.session()), signals, over.clone())
+                    .await;
             let succeeded = matches!(ended, Ok(Ended::Exited(0)));
             let why = match ended {
                 Ok(Ended::Lost(())) => return,

@@ -14,8 +14,8 @@ use crate::child::run::{Ended, run_in_background};
 use crate::context::Context;
 use crate::errors::to_failure;
 use crate::options::Optional;
-use crate::output::Object;
 use crate::output::failure::Failure;
+use crate::output::{Object, Output};
 use crate::signals::Signals;
 use crate::{child::become_command, output::log};
 
@@ -24,6 +24,7 @@ const OUTAGE: u8 = 75;
 
 struct Handler {
     args: RunArgs,
+    output: Output,
     variables: Vec<(&'static str, String)>,
     signals: broadcast::Sender<Signal>,
     /// Locked while a command runs. The mutex is needed because a command that has timed out may
@@ -37,6 +38,7 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     log::start(context.output.is_json());
     let handler = Arc::new(Handler {
         args: RunArgs { grace: args.grace, command: args.command },
+        output: context.output,
         variables: context.cluster_variables(),
         signals: broadcast::Sender::new(16),
         running: Arc::default(),
@@ -85,7 +87,8 @@ impl Handler {
         variables.push(("RINGFENCE_EVENT", super::lines::json(Object::new(), &event)));
         let command = tokio::spawn(async move {
             let _running = running;
-            run_in_background(&self.args, &variables, None, self.signals.subscribe(), unwanted.map(drop)).await
+            run_in_background(&self.args, self.output, &variables, None, self.signals.subscribe(), unwanted.map(drop))
+                .await
         });
         match command.await? {
             Ok(Ended::Exited(0)) => Ok(()),

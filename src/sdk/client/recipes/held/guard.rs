@@ -178,7 +178,7 @@ impl LockGuard {
             outcome: self.held.outcome(),
         };
         let plan = client.write("release", Safety::Idempotent).about(self.session().id(), claim.token);
-        let released = client.dispatcher().release(plan, request, self.session().lease().gave_up()).await;
+        let released = client.dispatcher().release(plan, request, self.session().lease().remark()).await;
         let is_gone = match &released {
             Ok(_) => true,
             Err(failure) => matches!(failure.error, Error::NotHeld { .. } | Error::SessionLost { .. }),
@@ -198,7 +198,7 @@ impl LockGuard {
         if self.repeated {
             return self.session().withdrawal(&claim.name, &claim.suffix);
         }
-        let cause = self.session().lease().gave_up();
+        let cause = self.session().lease().remark();
         let outcome = self.held.outcome();
         Cleanup::Release { name: claim.name.clone(), session: self.session().id(), token: claim.token, cause, outcome }
     }
