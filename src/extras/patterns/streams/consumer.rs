@@ -4,7 +4,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use ringfence_client::{Compare, Error as ClientError, Op, Session, SessionOptions, Txn};
+use ringfence_client::{Compare, Error as ClientError, HeldLock, Op, Session, SessionOptions, Txn};
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -50,7 +50,7 @@ impl Streams {
         F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,
         A: Future<Output = Result<Reactions, HandlerError>> + Send + 'static,
     {
-        self.consume(consumer.into(), None, Box::new(move |event| handler(event, Reactions::default()).boxed()))
+        self.consume(consumer.into(), None, move |event, _| handler(event, Reactions::default()))
     }
 
     /// Like [`Streams::react`], for the events of one stream. The consumer's position passes the
@@ -60,15 +60,24 @@ impl Streams {
         F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,
         A: Future<Output = Result<Reactions, HandlerError>> + Send + 'static,
     {
-        let only = stream.to_owned();
-        let handler = move |event: RecordedEvent| match event.stream() == only {
-            true => handler(event, Reactions::default()).boxed(),
-            false => std::future::ready(Ok(Reactions::default())).boxed(),
-        };
-        self.consume(consumer.into(), Some(stream.to_owned()), Box::new(handler))
+        self.consume(consumer.into(), Some(stream.to_owned()), move |event, _| handler(event, Reactions::default()))
     }
 
-    fn consume(&self, name: String, stream: Option<String>, handler: Box<Handler>) -> Consumer {
+    /// Starts a consumer of one stream or of all, whose handler gets the consumer's lock. Public
+    /// only for the `ringfence` command.
+    #[doc(hidden)]
+    pub fn consume<F, A>(&self, name: String, stream: Option<String>, handler: F) -> Consumer
+    where
+        F: Fn(RecordedEvent, HeldLock) -> A + Send + Sync + 'static,
+        A: Future<Output = Result<Reactions, HandlerError>> + Send + 'static,
+    {
+        let only = stream.clone();
+        let handler = Box::new(move |event: RecordedEvent, lock| {
+            match only.as_deref().is_none_or(|only| only == event.stream()) {
+                true => handler(event, lock).boxed(),
+                false => std::future::ready(Ok(Reactions::default())).boxed(),
+            }
+        });
         let (sender, status) = watch::channel(Status::default());
         let stop = Arc::new(Notify::new());
         let runner = Runner { streams: self.clone(), name, stream, handler, status: sender };

@@ -3,7 +3,9 @@
 use std::{convert::Infallible, pin::pin, time::Duration};
 
 use futures::future::BoxFuture;
-use ringfence_client::{Compare, Error as ClientError, GetOptions, KeyValue, LockGuard, Op, OpResult, Revision, Txn};
+use ringfence_client::{
+    Compare, Error as ClientError, GetOptions, HeldLock, KeyValue, LockGuard, Op, OpResult, Revision, Txn,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
@@ -33,7 +35,8 @@ const AGAIN_PAUSE: Duration = Duration::from_secs(2);
 const AGAIN_AT_ONCE: u32 = 1000;
 const WHY_LETTERS_MAX: usize = 1000;
 
-pub(super) type Handler = dyn Fn(RecordedEvent) -> BoxFuture<'static, Result<Reactions, HandlerError>> + Send + Sync;
+pub(super) type Handler =
+    dyn Fn(RecordedEvent, HeldLock) -> BoxFuture<'static, Result<Reactions, HandlerError>> + Send + Sync;
 
 /// Why a call of the handler failed.
 enum Failure {
@@ -229,7 +232,7 @@ impl Reactor<'_> {
 
     async fn call(&self, event: &RecordedEvent) -> Result<Appends, Failure> {
         let within = self.streams.within;
-        match timeout(within, catch_panic(async { (self.handler)(event.clone()).await })).await {
+        match timeout(within, catch_panic(async { (self.handler)(event.clone(), self.guard.handle()).await })).await {
             Ok(Ok(Ok(reactions))) => reactions.encode().map_err(|error| Failure::Fault(error.to_string())),
             Ok(Ok(Err(error))) if is_outage(&*error) => Err(Failure::Outage(error.to_string())),
             Ok(Ok(Err(error))) => Err(Failure::Fault(error.to_string())),

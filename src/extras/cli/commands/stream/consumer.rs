@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
-use ringfence_patterns::{Error, HandlerError, Outage, RecordedEvent, Streams};
+use ringfence_client::HeldLock;
+use ringfence_patterns::{Error, HandlerError, Outage, Reactions, RecordedEvent, Streams};
 use tokio::sync::{Mutex, broadcast, oneshot};
 
 use crate::args::RunArgs;
 use crate::args::stream::FollowArgs;
+use crate::child::enclosing::Enclosing;
+use crate::child::environment;
 use crate::child::run::{Ended, run_in_background};
 use crate::context::Context;
 use crate::errors::to_failure;
@@ -25,6 +28,7 @@ const OUTAGE: u8 = 75;
 struct Handler {
     args: RunArgs,
     output: Output,
+    enclosing: Enclosing,
     variables: Vec<(&'static str, String)>,
     signals: broadcast::Sender<Signal>,
     /// Locked while a command runs. The mutex is needed because a command that has timed out may
@@ -39,6 +43,7 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     let handler = Arc::new(Handler {
         args: RunArgs { grace: args.grace, command: args.command },
         output: context.output,
+        enclosing: context.enclosing.clone(),
         variables: context.cluster_variables(),
         signals: broadcast::Sender::new(16),
         running: Arc::default(),
@@ -46,11 +51,8 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     let streams = Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within);
     let streams = streams.with_option(args.park_after, Streams::park_after);
     let shared = handler.clone();
-    let handle = move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then));
-    let consumer = match &args.stream {
-        Some(stream) => streams.react_to(stream, name, handle),
-        None => streams.react(name, handle),
-    };
+    let handle = move |event, lock| shared.clone().handle(event, lock).map(|done| done.map(|()| Reactions::default()));
+    let consumer = streams.consume(name, args.stream, handle);
     let failed = async {
         match consumer.ready().await {
             // Give up if the cluster has never answered, because a wrong address is then more
@@ -80,21 +82,31 @@ impl Handler {
     /// Runs the command for one event. The consumer drops this future when the time limit passes or
     /// the lock is lost. Stopping a process takes time, so the command runs in a spawned task,
     /// which outlives this future. The task stops the command when the `oneshot` sender is dropped.
-    async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
+    async fn handle(self: Arc<Self>, event: RecordedEvent, lock: HeldLock) -> Result<(), HandlerError> {
         let running = self.running.clone().lock_owned().await;
         let (_wanted, unwanted) = oneshot::channel::<()>();
-        let mut variables = self.variables.clone();
+        let claims = [(String::from_utf8_lossy(&lock.claim().name).into_owned(), lock.token())];
+        let mut variables = self.enclosing.variables(environment::LOCK, lock.session(), &claims).await;
+        variables.extend(self.variables.iter().cloned());
         variables.push(("RINGFENCE_EVENT", super::lines::json(Object::new(), &event)));
         let command = tokio::spawn(async move {
             let _running = running;
-            run_in_background(&self.args, self.output, &variables, None, self.signals.subscribe(), unwanted.map(drop))
-                .await
+            let over = async {
+                tokio::select! {
+                    biased;
+                    _ = unwanted => {}
+                    _ = lock.lost() => {}
+                }
+            };
+            let signals = self.signals.subscribe();
+            run_in_background(&self.args, self.output, &variables, Some(lock.session()), signals, over).await
         });
         match command.await? {
             Ok(Ended::Exited(0)) => Ok(()),
             Ok(Ended::Exited(OUTAGE)) => Err(Outage::new(format!("the command ended with exit code {OUTAGE}")).into()),
             Ok(Ended::Exited(code)) => Err(format!("the command ended with exit code {code}").into()),
-            Ok(Ended::Lost(()) | Ended::Expiring) => Err("the command was stopped".into()),
+            Ok(Ended::Lost(())) => Err("the command was stopped".into()),
+            Ok(Ended::Expiring) => Err(Outage::new("no renewal came in time, so the command was stopped").into()),
             // A command that can't start isn't the event's fault. Report an outage, so that the
             // event isn't parked.
             Err(failure) => Err(Outage::new(failure.message).into()),
