@@ -4,53 +4,17 @@
 //! The feed always reads pages first. A watch from an old revision could fail because that revision
 //! was compacted, or could replay events that have since been deleted.
 
-use ringfence_client::{Client, Error, GetOptions, KeyValue, Result, SortBy, WatchItem, WatchOptions, Watcher};
+use ringfence_client::{
+    Client, Error, GetOptions, KeyValue, RangeResult, Result, SortBy, WatchItem, WatchOptions, Watcher,
+};
 
-use super::{event::RecordedEvent, records::Position, store::Streams};
+use super::records::Position;
 
 /// An event's record, with the positions before and after it.
 pub(super) struct Delivery {
     pub(super) kv: KeyValue,
     pub(super) at: Position,
     pub(super) next: Position,
-}
-
-/// Reads the events of all streams in order. Created by [`Streams::follow`].
-pub struct Follower {
-    streams: Streams,
-    feed: Feed,
-}
-
-impl Streams {
-    /// Follows all events from a position on. Unlike a consumer, a follower stores nothing in the
-    /// cluster, and doesn't keep retention from deleting events.
-    pub fn follow(&self, from: Position) -> Follower {
-        Follower { streams: self.clone(), feed: Feed::new(&self.client, self.keys().events(), from) }
-    }
-}
-
-impl Follower {
-    /// Waits for the next events, and returns each with its position. For a malformed record, an
-    /// error is returned instead of the event. Cancel safe.
-    ///
-    /// # Errors
-    /// An invalid name, and the errors of a read or a watch. The next call continues at the same
-    /// position.
-    pub async fn next_events(&mut self) -> crate::Result<Vec<(Position, crate::Result<RecordedEvent>)>> {
-        crate::check_name(&self.streams.keys().name)?;
-        loop {
-            let deliveries = self.feed.next().await.inspect_err(|_| self.feed.source = Source::Pages)?;
-            if !deliveries.is_empty() {
-                return Ok(deliveries.iter().map(|one| (one.at, self.streams.decode(&one.kv))).collect());
-            }
-        }
-    }
-}
-
-impl std::fmt::Debug for Follower {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("Follower").field(&self.feed.next).finish()
-    }
 }
 
 pub(super) struct Feed {
@@ -71,11 +35,23 @@ impl Feed {
         Self { client: client.clone(), prefix, next: from, source: Source::Pages }
     }
 
+    pub(super) fn position(&self) -> Position {
+        self.next
+    }
+
+    pub(super) fn reads_pages(&self) -> bool {
+        matches!(self.source, Source::Pages)
+    }
+
+    pub(super) fn return_to_pages(&mut self) {
+        self.source = Source::Pages;
+    }
+
     /// Returns the next events, possibly none. The first call returns only events that were already
     /// stored.
     pub(super) async fn next(&mut self) -> Result<Vec<Delivery>> {
         let result = match &mut self.source {
-            Source::Pages => self.page().await,
+            Source::Pages => self.read_page().await.map(|page| self.deliver_page(page)),
             Source::CaughtUp => {
                 let options = WatchOptions::prefix(&self.prefix).from_revision(self.next.revision).no_delete();
                 self.client.watch(options).await.map(|watcher| {
@@ -91,13 +67,14 @@ impl Feed {
             }),
         };
         if matches!(result, Err(Error::Compacted { .. } | Error::TooSlow { .. })) {
-            self.source = Source::Pages;
+            self.return_to_pages();
             return Ok(Vec::new());
         }
         result
     }
 
-    async fn page(&mut self) -> Result<Vec<Delivery>> {
+    /// Reads the stored events of the next revisions.
+    pub(super) async fn read_page(&mut self) -> Result<RangeResult> {
         let options = GetOptions::prefix(&self.prefix).created_in(self.next.revision..).sort_by(SortBy::CreateRevision);
         let mut page = self.client.kv().get_with(options).await?;
         if page.more {
@@ -110,12 +87,16 @@ impl Feed {
                 page.kvs.truncate(whole);
             }
         }
+        Ok(page)
+    }
+
+    pub(super) fn deliver_page(&mut self, page: RangeResult) -> Vec<Delivery> {
         let deliveries = self.deliver(page.kvs);
         if !page.more {
             self.next = self.next.max(Position { revision: page.revision + 1, index: 0 });
             self.source = Source::CaughtUp;
         }
-        Ok(deliveries)
+        deliveries
     }
 
     /// Assigns positions to the events, and skips the events before the feed's position. `kvs` must

@@ -9,6 +9,7 @@
 //! - A consumer stores its reactions and its new position in one transaction, under its lock.
 //! - Retention deletes an event only after every consumer has handled that event's whole revision.
 //!   So a position's index within a revision always refers to the same event.
+//! - Retention records each stream's last deleted events, so that a `follower` notices a gap.
 //!
 //! Read `event` and `records` first, then `store` for appends and folds, and `upkeep` for
 //! retention. `consumer` takes the lock, and `reactor` handles the events that `feed` delivers.
@@ -17,6 +18,7 @@
 mod consumer;
 mod event;
 mod feed;
+mod follower;
 mod positions;
 mod reactions;
 mod reactor;
@@ -26,7 +28,7 @@ mod upkeep;
 
 pub use consumer::Consumer;
 pub use event::{Event, Expected, RecordedEvent};
-pub use feed::Follower;
+pub use follower::Follower;
 pub use positions::Lag;
 pub use reactions::{HandlerError, Outage, Reactions};
 pub use records::{Parked, Position};

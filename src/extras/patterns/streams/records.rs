@@ -44,6 +44,11 @@ impl Keys {
         format!("{}~stream/rewound", self.name)
     }
 
+    /// Holds a stream's [`Cut`].
+    pub(super) fn cut(&self, stream: &str) -> String {
+        format!("{}~stream/cut/{stream}", self.name)
+    }
+
     pub(super) fn lock(&self, consumer: &str) -> String {
         format!("{}~stream/react/{consumer}", self.name)
     }
@@ -116,6 +121,26 @@ impl Checkpoint {
         let Self { position: Position { revision, index }, attempts } = self;
         let json = format!(r#"{{"revision":{revision},"index":{index},"attempts":{attempts}}}"#);
         format!("{json:CHECKPOINT_BYTES$}")
+    }
+}
+
+/// The end of a stream's deleted events, under `cut/STREAM`. The record is smaller than any event,
+/// so a trim also works while the cluster's state is full.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut {
+    /// The revision of the last deleted event.
+    pub(super) revision: Revision,
+    /// How many of the stream's events in that revision are deleted.
+    pub(super) events: u16,
+}
+
+impl Cut {
+    pub(super) fn encode(self) -> String {
+        format!("[{},{}]", self.revision, self.events)
+    }
+
+    pub(super) fn decode(kv: &KeyValue) -> Result<Self> {
+        decode(kv).map(|(revision, events)| Self { revision, events })
     }
 }
 

@@ -283,7 +283,7 @@ impl Streams {
     pub(super) async fn scan(
         &self,
         prefix: &str,
-        options: fn(GetOptions) -> GetOptions,
+        options: impl Fn(GetOptions) -> GetOptions,
         mut visit: impl FnMut(&KeyValue) -> Result<()>,
     ) -> Result<()> {
         // The prefix ends with `/`, and `0` is the next ASCII character, so this range covers

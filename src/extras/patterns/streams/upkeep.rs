@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 use ringfence_client::{Compare, DeleteOptions, GetOptions, KeyValue, Op, Revision, Txn};
 
 use super::{
-    records::{Parked, Position, decode},
+    records::{Cut, Parked, Position, decode},
     store::{PAGE, Streams},
 };
 use crate::{error::Result, names::check_name};
@@ -69,16 +69,22 @@ impl Streams {
     async fn delete(&self, stream: &str, through: u64) -> Result<u64> {
         let (keys, kv, mut deleted) = (self.keys(), self.client.kv(), 0);
         loop {
+            let earlier = kv.get(keys.cut(stream)).await?;
             let range = GetOptions::range(keys.event(stream, 0), keys.event(stream, through + 1));
             let page = kv.get_with(range.keys_only().limit(PAGE as u32)).await?;
             let slowest = self.consumers().await?.values().map(|at| at.revision).min().unwrap_or(Revision::MAX);
             let handled = page.kvs.iter().take_while(|event| event.create_revision < slowest);
-            let Some((count, last)) = (1..).zip(handled).last() else { return Ok(deleted) };
+            let Some((count, last)) = (1..).zip(handled.clone()).last() else { return Ok(deleted) };
+            let revision = last.create_revision;
+            let before = earlier.as_ref().and_then(|kv| Cut::decode(kv).ok()).filter(|cut| cut.revision == revision);
+            let together = handled.filter(|event| event.create_revision == revision).count() as u16;
+            let cut = Cut { revision, events: before.map_or(0, |cut| cut.events).saturating_add(together) };
+            let no_other_trim = Compare::mod_revision(keys.cut(stream)).equals(earlier.map_or(0, |kv| kv.mod_revision));
             let no_new_consumer = Compare::create_revision(keys.checkpoint("")).less_than(page.revision + 1);
             let front = DeleteOptions::range(keys.event(stream, 0), [&last.key[..], &[0]].concat());
             let not_rewound = Compare::mod_revision(keys.rewound()).less_than(page.revision + 1);
-            let txn =
-                Txn::new().when(no_new_consumer.each_with_prefix()).when(not_rewound).then(Op::delete_with(front));
+            let txn = Txn::new().when(no_new_consumer.each_with_prefix()).when(not_rewound).when(no_other_trim);
+            let txn = txn.then(Op::delete_with(front)).then(Op::put(keys.cut(stream), cut.encode()));
             if kv.txn(txn).await?.succeeded {
                 deleted += count;
                 if !page.more {

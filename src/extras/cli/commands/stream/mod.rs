@@ -7,7 +7,7 @@ mod maintenance;
 use std::path::Path;
 use std::time::Duration;
 
-use ringfence_patterns::{Error, Event, Expected, Parked, Position, RecordedEvent, Streams, check_id};
+use ringfence_patterns::{Error, Event, Expected, Follower, Parked, Position, RecordedEvent, Streams, check_id};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -15,6 +15,7 @@ use self::lines::{columns, json, position_text};
 use crate::args::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCommand};
 use crate::context::{Context, Done};
 use crate::errors::to_failure;
+use crate::options::Optional;
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, Table, escape, while_read};
@@ -103,7 +104,8 @@ async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {
 
 async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
     let from = args.after.map(|after| Position { index: after.index + 1, ..after });
-    let mut follower = Streams::at(&context.client, args.name).follow(from.unwrap_or_default());
+    let follower = Streams::at(&context.client, args.name).follow(from.unwrap_or_default());
+    let mut follower = follower.with_option(args.stream, Follower::only);
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
         let events = match follower.next_events().await {
@@ -115,6 +117,10 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
             }
+            Err(error @ Error::NotFound { .. }) => {
+                let step = "continue from a later state that you saved, or leave --after out to take what is left";
+                return Err(to_failure(error).next(step));
+            }
             Err(error) => return Err(to_failure(error)),
         };
         context.note_answer();
@@ -125,13 +131,11 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
             let position = position_text(position);
             let skip = format!("correct the record, or skip it with --after {position}");
             let event = event.map_err(|error| to_failure(error).next(skip))?;
-            if args.stream.as_ref().is_none_or(|stream| stream == event.stream()) {
-                context.output.line(&match context.output.is_json() {
-                    true => json(Object::new().field("position", position), &event),
-                    false => format!("{position}\t{}\t{}", escape(event.stream().as_bytes()), columns(&event)),
-                })?;
-                left -= 1;
-            }
+            context.output.line(&match context.output.is_json() {
+                true => json(Object::new().field("position", position), &event),
+                false => format!("{position}\t{}\t{}", escape(event.stream().as_bytes()), columns(&event)),
+            })?;
+            left -= 1;
         }
     }
     Ok(())
