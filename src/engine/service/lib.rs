@@ -38,6 +38,7 @@
 mod access;
 mod calls;
 mod cluster;
+mod each_key;
 mod ended;
 pub mod errors;
 #[cfg(test)]

@@ -53,7 +53,10 @@ async fn metrics(State(account): State<AccountSlot>) -> impl IntoResponse {
     };
     let checks = account.get().and_then(|account| account.node.file_checks().remove(&id_of(&status)));
     let mut jobs = Text::default();
-    account.get().filter(|_| status.caught_up()).inspect(|account| account.jobs.write(&mut jobs));
+    if let Some(account) = account.get().filter(|_| status.caught_up()) {
+        account.jobs.read_records(&account.replica).await;
+        account.jobs.write(&mut jobs);
+    }
     let mut process = Text::of_full_names();
     ringfence_metrics::process::write(&mut process);
     let checks = checks.map(checks_text).unwrap_or_default();

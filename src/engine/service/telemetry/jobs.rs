@@ -1,4 +1,7 @@
 //! The jobs that the operator monitors, and the time of each one's last success.
+//!
+//! A member notes each success that it applies. The records of `once` tell it the earlier ones, as
+//! after a restore or when it is new.
 
 use std::{
     sync::{
@@ -8,7 +11,15 @@ use std::{
     time::Duration,
 };
 
+use ringfence_core::State;
 use ringfence_metrics::Text;
+use ringfence_replica::{Replica, blocking};
+use tokio::{sync::Mutex, time::Instant};
+
+use crate::each_key::each_key;
+
+/// How often a member reads the records of `once` again, because a snapshot may have brought more.
+const READ_EVERY: Duration = Duration::from_secs(60);
 
 /// A job whose last success is a metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,17 +41,45 @@ impl MonitoredJob {
 
 /// Each monitored job, with its last success in milliseconds since 1970. Clones share those times.
 #[derive(Clone, Default)]
-pub struct LastSuccesses(Arc<[(MonitoredJob, AtomicU64)]>);
+pub struct LastSuccesses {
+    jobs: Arc<[(MonitoredJob, AtomicU64)]>,
+    /// When the member last read the records of `once`.
+    read: Arc<Mutex<Option<Instant>>>,
+}
 
 impl LastSuccesses {
     pub fn of(jobs: &[MonitoredJob]) -> Self {
-        Self(jobs.iter().map(|job| (job.clone(), AtomicU64::new(0))).collect())
+        Self { jobs: jobs.iter().map(|job| (job.clone(), AtomicU64::new(0))).collect(), read: Arc::default() }
     }
 
     /// Notes that the work under a lock has succeeded.
     pub(crate) fn note(&self, lock: &[u8], wall_ms: u64) {
-        for (_, last) in self.0.iter().filter(|(job, _)| job.includes(lock)) {
+        for (_, last) in self.jobs.iter().filter(|(job, _)| job.includes(lock)) {
             last.fetch_max(wall_ms, Ordering::Relaxed);
+        }
+    }
+
+    /// Takes the successes in the records of `once` into account, unless that was done lately.
+    pub async fn read_records(&self, replica: &Replica) {
+        let mut read = self.read.lock().await;
+        if self.jobs.is_empty() || read.is_some_and(|read| read.elapsed() < READ_EVERY) {
+            return;
+        }
+        let (_, state) = replica.state();
+        let successes = self.clone();
+        if blocking(move || successes.note_records(&state)).await.is_ok() {
+            *read = Some(Instant::now());
+        }
+    }
+
+    fn note_records(&self, state: &State) {
+        for (job, last) in &*self.jobs {
+            each_key(state, job.name.strip_suffix('*').unwrap_or(&job.name).as_bytes(), |key| {
+                if key.value.starts_with(b"done") && key.key.strip_suffix(b"~once").is_some_and(|run| job.includes(run))
+                {
+                    last.fetch_max(key.wall_ms, Ordering::Relaxed);
+                }
+            });
         }
     }
 
@@ -48,12 +87,12 @@ impl LastSuccesses {
     pub fn write(&self, text: &mut Text) {
         let metric = "job_last_success_timestamp_seconds";
         text.family(metric, "gauge", "When a monitored job last succeeded, in seconds since 1970; 0 if it never has.");
-        for (job, last) in &*self.0 {
+        for (job, last) in &*self.jobs {
             text.sample(metric, &[("name", &job.name)], last.load(Ordering::Relaxed) as f64 / 1000.0);
         }
         let metric = "job_overdue_after_seconds";
         text.family(metric, "gauge", "The age of its last success at which a monitored job is overdue.");
-        for (job, _) in &*self.0 {
+        for (job, _) in &*self.jobs {
             text.sample(metric, &[("name", &job.name)], job.overdue_after.as_secs_f64());
         }
     }
