@@ -64,6 +64,8 @@ pub struct Ask {
     pub params: Params,
     /// The request's headers.
     pub headers: HeaderMap,
+    /// The request's version of HTTP.
+    pub version: axum::http::Version,
     /// The client's connection.
     pub line: Option<Line>,
     /// The unread body. The mutex only makes the request `Sync`.

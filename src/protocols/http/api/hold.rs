@@ -7,7 +7,8 @@
 //! is lost, the server aborts the response, which any HTTP client notices.
 //!
 //! Only the client's close or cancellation releases the claim. After a reset or a timeout, the
-//! client may still be working, so the claim lasts until its lease ends.
+//! client may still be working, so the claim lasts until its lease ends. A proxy turns every end
+//! into a close, so behind one only the lease decides.
 //!
 //! For a set of locks, the line has one token for each lock. The line `yield` asks an election's
 //! leader to step down by closing the request.
@@ -16,7 +17,10 @@ use std::{io, time::Duration};
 
 use axum::{
     body::Body,
-    http::header::{CACHE_CONTROL, CONTENT_TYPE},
+    http::{
+        Version,
+        header::{CACHE_CONTROL, CONTENT_TYPE},
+    },
     response::IntoResponse,
 };
 use bytes::Bytes;
@@ -37,6 +41,9 @@ use crate::Problem;
 
 /// The default TTL of the request's session.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
+/// The headers by which proxies make themselves known.
+const PROXY_HEADERS: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 pub const TTL: Param =
     Param::new("ttl", "How long the claim outlives a client that has vanished, 10s by default.", Kind::Time);
@@ -115,6 +122,12 @@ fn claims(ask: &Ask, first: Claim) -> Vec<Claim> {
     [first.clone()].into_iter().chain(ask.params.texts(&[&AND, &AND_SHARED]).map(other)).collect()
 }
 
+/// Whether the request has come through a proxy. Without settings, nginx adds no header, but speaks
+/// HTTP/1.0.
+fn is_proxied(ask: &Ask) -> bool {
+    ask.version == Version::HTTP_10 || PROXY_HEADERS.iter().any(|name| ask.headers.contains_key(*name))
+}
+
 /// A hold that its client has been told of.
 struct Granted {
     hold: Hold,
@@ -140,6 +153,9 @@ pub async fn hold(mut ask: Ask) -> Answer {
     let claims = claims(&ask, first);
     let short_timeout = ask.line.as_ref().map(Line::hold_lock);
     let mut hold = Hold::acquire(&ask.service, claims, ttl_ms, owner, wait).await?;
+    if is_proxied(&ask) {
+        hold.leave_to_expire();
+    }
     if let Some(limit) = max_hold {
         hold.max_hold(limit);
     }

@@ -129,6 +129,7 @@ fn ask(frontend: Frontend, name: Bytes, params: Params, request: Parts, body: Bo
         uri: (request.uri.path().to_owned(), request.uri.query().unwrap_or_default().to_owned()),
         line: request.extensions.get().cloned(),
         headers: request.headers,
+        version: request.version,
         body: Mutex::new(body),
     }
 }
