@@ -64,8 +64,8 @@ pub enum Problem {
     SlowSyncs,
     /// The member has yet to catch up since its start, or lags far.
     Behind { entries: u64 },
-    /// The state takes this much of its memory limit.
-    StateNearlyFull { percent: u64 },
+    /// The state takes this much of its memory limit. `largest` is the message of [`STATE_FULL`].
+    StateNearlyFull { percent: u64, largest: Option<String> },
     /// The members run different versions.
     UpgradeHalfDone,
 }
@@ -74,7 +74,8 @@ pub enum Problem {
 pub fn find(statuses: &[MemberStatus], wall_ms: u64) -> Vec<Found> {
     let (mut found, needs_rescue) = (of_leadership(statuses), rescue(statuses).is_some());
     for status in statuses {
-        let mut own: Vec<_> = status.alarms.iter().cloned().map(Problem::Alarm).collect();
+        let alarms = status.alarms.iter().filter(|alarm| alarm.kind != STATE_FULL);
+        let mut own: Vec<_> = alarms.cloned().map(Problem::Alarm).collect();
         own.extend(of_links(status, statuses));
         match status {
             _ if status.removed || has_alarm(status, "quarantined") => {}
@@ -194,11 +195,21 @@ fn of_running(status: &MemberStatus, wall_ms: u64) -> Vec<Problem> {
     if (status.caught_up == Some(false) && !has_alarm(status, "differs")) || entries > LAG_ENTRIES {
         found.push(Problem::Behind { entries });
     }
-    let (taken, most) = (status.state_memory_bytes, status.state_bytes_max);
-    if most > 0 && taken > most / 10 * 9 {
-        found.push(Problem::StateNearlyFull { percent: taken.saturating_mul(100) / most });
+    if is_nearly_full(status) {
+        let percent = status.state_memory_bytes.saturating_mul(100) / status.state_bytes_max;
+        let largest = status.alarms.iter().find(|alarm| alarm.kind == STATE_FULL).map(|alarm| alarm.message.clone());
+        found.push(Problem::StateNearlyFull { percent, largest });
     }
     found
+}
+
+/// The kind of the alarm that names a nearly full state's largest prefix. Only a caller that may
+/// read that prefix gets it.
+pub const STATE_FULL: &str = "state_full";
+
+/// Whether a member's state takes more than 90 % of its memory limit.
+pub fn is_nearly_full(status: &MemberStatus) -> bool {
+    status.state_bytes_max > 0 && status.state_memory_bytes > status.state_bytes_max / 10 * 9
 }
 
 fn voters(statuses: &[MemberStatus]) -> impl Iterator<Item = &MemberStatus> {

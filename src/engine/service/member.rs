@@ -13,6 +13,7 @@ use ringfence_replica::{Replica, Stopping};
 
 use crate::{
     errors::ServiceError,
+    limits::largest_prefix::LargestPrefix,
     observe::timeline::History,
     proposer::{Patience, Proposer, withdrawals::Withdrawals},
     reader::{QuorumContact, ReadError, Reader},
@@ -34,6 +35,7 @@ pub struct Member {
     contact: QuorumContact,
     pub(crate) history: Arc<History>,
     pub(crate) listeners: Mutex<Listeners>,
+    pub(crate) largest_prefix: LargestPrefix,
 }
 
 /// The answering member and the revision of its state.
@@ -78,7 +80,21 @@ impl Member {
         let (replica, stopping) = (hub.replica.clone(), proposer.inner.stopping.clone());
         let (contact, withdrawals) = (QuorumContact::new(reader.clone()), Withdrawals::start(proposer.clone()));
         let listeners = Mutex::default();
-        Self { cluster, id, node, proposer, reader, replica, hub, stopping, withdrawals, contact, history, listeners }
+        Self {
+            cluster,
+            id,
+            node,
+            proposer,
+            reader,
+            replica,
+            hub,
+            stopping,
+            withdrawals,
+            contact,
+            history,
+            listeners,
+            largest_prefix: LargestPrefix::default(),
+        }
     }
 
     /// Waits until this member takes part in the cluster, if that is likely to happen soon.

@@ -88,7 +88,8 @@ impl cluster_server::Cluster for Cluster {
 
     async fn status(&self, request: Request<v1::ClusterStatusRequest>) -> Reply<v1::ClusterStatusResponse> {
         let local = request.into_inner().local;
-        let members = if local { vec![self.members.own_status()] } else { self.members.statuses().await };
+        let mut members = if local { vec![self.members.own_status()] } else { self.members.statuses().await };
+        self.service.add_state_alarms(&mut members).await;
         let (header, own_id) = (header(&self.service, 0), self.service.header(0).member);
         let own = members.iter().find(|status| id_of(status) == own_id);
         let (leader, term) = own.map_or((0, 0), |own| (own.leader, own.term));

@@ -276,11 +276,8 @@ pub fn write_error(error: WriteError) -> Status {
              resend it unchanged before you read the keys again",
         ),
         WriteError::Overloaded { retry_after_ms } => overloaded("writes of this kind", retry_after_ms),
-        WriteError::StateFull { limit, actual } => {
-            let message = format!(
-                "the state is full: {actual} bytes of at most {limit}; nothing was done. Delete what isn't needed any more, or have the \
-                 operators raise the limit"
-            );
+        WriteError::StateFull { limit, actual, .. } => {
+            let message = format!("{error}. Delete what isn't needed any more, or have the operators raise the limit");
             state_full(message, limit, actual)
         }
         WriteError::Stopping => stopping(),

@@ -76,7 +76,11 @@ fn errors_say_whether_anything_was_applied() {
         (errors::read_error(ReadError::NoLeader), Code::Unavailable, "NO_LEADER"),
         (errors::read_error(ReadError::Behind { wanted: 2, applied: 1 }), Code::Unavailable, "READ_TIMEOUT"),
         (errors::read_error(ReadError::Stopping), Code::Unavailable, "STOPPING"),
-        (errors::write_error(WriteError::StateFull { limit: 9, actual: 8 }), Code::ResourceExhausted, "STATE_FULL"),
+        (
+            errors::write_error(WriteError::StateFull { limit: 9, actual: 8, largest: None }),
+            Code::ResourceExhausted,
+            "STATE_FULL",
+        ),
         (errors::request_too_large(5), Code::ResourceExhausted, "REQUEST_TOO_LARGE"),
     ];
     for (status, code, wanted) in reasons {
@@ -96,7 +100,7 @@ fn statuses_set_the_retry_delay_or_forbid_retries() {
         errors::write_error(WriteError::Unknown),
         errors::deadline_exceeded(),
         errors::request_too_large(5),
-        errors::write_error(WriteError::StateFull { limit: 9, actual: 8 }),
+        errors::write_error(WriteError::StateFull { limit: 9, actual: 8, largest: None }),
     ] {
         assert_eq!(pushback(&status).unwrap(), "-1", "{status:?}");
     }

@@ -165,12 +165,10 @@ impl From<WriteError> for Problem {
                 "it is not known whether the write was done, and it may still take effect: retry it only if it is conditional",
             ),
             WriteError::Overloaded { .. } => overloaded("writes"),
-            WriteError::StateFull { limit, actual } => Self::new(
+            WriteError::StateFull { .. } => Self::new(
                 StatusCode::INSUFFICIENT_STORAGE,
                 "STATE_FULL",
-                format!(
-                    "the state is full: {actual} bytes of at most {limit}; nothing was done. Delete what isn't needed any more, or have the operators raise the limit"
-                ),
+                format!("{error}. Delete what isn't needed any more, or have the operators raise the limit"),
             ),
             WriteError::Stopping => stopping(),
         }

@@ -105,7 +105,7 @@ impl Service {
             }
             let mut replies = match member.proposer.propose_for(principal.name(), principal.trace(), entry).await {
                 Ok(replies) => replies,
-                Err(error) => break Err(error.into()),
+                Err(error) => break Err(self.explain_write(error).await.into()),
             };
             let is_fatal = |refusal: &Refusal| {
                 scope == Scope::All || concerns_connection(refusal) || WriteError::of_refusal(refusal).is_some()

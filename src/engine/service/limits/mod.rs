@@ -4,6 +4,7 @@ pub(crate) mod budget;
 #[cfg(test)]
 mod budget_tests;
 pub mod history_files;
+pub(crate) mod largest_prefix;
 pub(crate) mod pace;
 pub(crate) mod patience;
 pub mod state_bound;

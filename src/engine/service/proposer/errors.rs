@@ -26,9 +26,12 @@ pub enum WriteError {
     #[error("too many writes are queued; nothing was done")]
     Overloaded { retry_after_ms: u64 },
     /// The state has reached its memory limit. The write wasn't applied, and a retry fails until
-    /// keys are deleted.
-    #[error("the state is full: {actual} bytes of at most {limit}; nothing was done")]
-    StateFull { limit: u64, actual: u64 },
+    /// keys are deleted. `largest` is a sentence that names the largest prefix.
+    #[error(
+        "the state is full: {actual} bytes of at most {limit}; nothing was done{}",
+        .largest.as_ref().map(|largest| format!(". {largest}")).unwrap_or_default()
+    )]
+    StateFull { limit: u64, actual: u64, largest: Option<Box<str>> },
     /// This member is stopping. The write wasn't applied: ask another member.
     #[error("this member is stopping; nothing was done")]
     Stopping,
@@ -45,7 +48,7 @@ impl WriteError {
     pub(crate) fn of_refusal(refusal: &Refusal) -> Option<Self> {
         match refusal {
             Refusal::LimitExceeded { what, limit, actual } if what == STATE_MEMORY => {
-                Some(Self::StateFull { limit: *limit, actual: *actual })
+                Some(Self::StateFull { limit: *limit, actual: *actual, largest: None })
             }
             _ => None,
         }

@@ -32,7 +32,7 @@ use self::{
     findings::{Finding, Onsets, long_wait, troubles},
     nodes::Node,
     summary::{Counts, Summaries, Summary},
-    trouble::Trouble,
+    trouble::{Kind, Trouble},
 };
 use crate::{
     browse::lock::LockRow,
@@ -182,6 +182,9 @@ impl Overview {
         let Summary { counts, queues, stuck } = self.summaries.of(caller).await.unwrap_or_default();
         let mut last = self.last.lock().await;
         let mut view = View { counts, queues, ..self.newest(&mut last).await };
+        for problem in view.problems.iter_mut().filter(|problem| problem.kind == Kind::Memory) {
+            problem.detail.extend(caller.largest_prefix().await.map(|largest| format!(" {largest}.")));
+        }
         view.problems.extend(stuck);
         view.problems.sort_by_key(|problem| (problem.severity, problem.kind));
         let wait = |(queue, waiter): &(QueueSummary, ClaimView)| Wait {

@@ -55,7 +55,7 @@ pub fn trouble((node, problem): Found) -> Trouble {
             (Kind::Certificate, severity, format!("The certificate of node {id}'s {port} port {ends}"))
         }
         Problem::Behind { entries } => (Kind::Behind, Warning, format!("Node {id} is behind by {entries} log entries")),
-        Problem::StateNearlyFull { percent } => {
+        Problem::StateNearlyFull { percent, .. } => {
             (Kind::Memory, Warning, format!("Node {id} uses {percent} % of its memory limit for keys"))
         }
         Problem::UpgradeHalfDone => {

@@ -91,10 +91,11 @@ fn words(problem: Problem) -> String {
             format!("the certificate of its {port} port, valid until {}, {what}", wall_time(ends_wall_ms))
         }
         Problem::Behind { entries } => format!("it has yet to catch up, and is {entries} entries behind"),
-        Problem::StateNearlyFull { percent } => {
+        Problem::StateNearlyFull { percent, largest } => {
+            let largest = largest.map(|largest| format!("{largest}. ")).unwrap_or_default();
             let fullness = if percent < 98 { "nearly full" } else { "full" };
             format!(
-                "the state is {fullness}, at {percent} % of its memory limit. Delete keys, or raise state_bytes_max"
+                "the state is {fullness}, at {percent} % of its memory limit. {largest}Delete keys, or raise state_bytes_max"
             )
         }
         Problem::UpgradeHalfDone => "an upgrade is half done: members run different versions".to_owned(),
