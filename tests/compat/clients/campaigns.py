@@ -119,18 +119,11 @@ def once(stage: Stage) -> None:
 
 @rule(16)
 def memory_of_runs(stage: Stage) -> None:
-    """A job's first 1000 runs stay for ever, and later ones for a week."""
-    members = stage.cluster()
-    members.start()
-    members.add_user("app", "--lock * --read open/* --read closed/2027* --write *")
-    # With the caller's own claim, each job has 1000 keys.
-    for stem in [f"open/{client}/v100/2" for client in stage.commands] + ["closed/2"]:
-        puts = [f"--then=put {stem}{number}~once done" for number in range(999)]
-        for first in range(0, len(puts), 111):
-            members.cli("kv", "txn", *puts[first : first + 111])
-    members.cli("kv", "put", "closed/2999~once", "done")
-    members.enforce_roles()
-    stage.connect(members, RINGFENCE_CREDENTIALS=str(members.login("app")))
+    """A run stays for ever, however many keys begin like its name."""
+    members = stage.begin()
+    puts = [f"--then=put migrate/20270109/{tenant}~once done" for tenant in range(1001)]
+    for first in range(0, len(puts), 111):
+        members.cli("kv", "txn", *puts[first : first + 111])
 
     def days_kept(one: Driver, name: str) -> float | None:
         one.send("once", name, name=name)
@@ -143,13 +136,8 @@ def memory_of_runs(stage: Stage) -> None:
         return None
 
     @stage.each
-    def keeps_the_first_runs(one: Driver) -> None:
-        job = f"open/{one.client}/v100"
-        same("run 1000", days_kept(one, f"{job}/2027-01"), None)
-        same("run 1001", days_kept(one, f"{job}/2027-02"), 7)
-        same("a run with another stem", days_kept(one, f"{job}/1799157300"), None)
-        same("a run without a stem", days_kept(one, f"{job}/202"), None)
-        same("a run that can't be counted", days_kept(one, f"closed/2027-{one.client}"), None)
+    def keeps_its_run(one: Driver) -> None:
+        same("the days of a later run", days_kept(one, f"migrate/20270109/{one.client}"), None)
 
 
 @rule(17)

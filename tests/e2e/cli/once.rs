@@ -3,8 +3,6 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use futures::future::try_join_all;
-use ringfence_client::{Error, Keys, Rights, Role, Rule};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
@@ -16,8 +14,6 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::process::Child;
-
-use crate::common::new_user;
 
 /// The job's script. It logs its token, waits for the file `end`, and then logs that it is done.
 const JOB: &str =
@@ -231,38 +227,4 @@ async fn a_caller_that_skips_exits_with_0_while_another_runs_the_job() {
     assert!(output.contains(r#""skipped":true"#), "{output}");
     fleet.let_end();
     assert_eq!(ended(first).await.0, Some(0));
-}
-
-#[tokio::test]
-async fn a_jobs_first_thousand_runs_stay_for_ever_and_later_ones_for_a_week() {
-    let (cluster, cli) = Cli::with_cluster(1).await;
-    let client = cluster.client().await;
-    let kept_for_ms = async |name: &str, options: &[&str]| {
-        cli.text(&[&["once", name], options, &["--", "true"]].concat()).await;
-        let mark = cli.object(&["kv", "get", &format!("{name}~once")]).await;
-        cli.object(&["session", "show", mark["session"].as_str()?]).await["ttl_ms"].as_u64()
-    };
-    assert_eq!(kept_for_ms("tick/2000", &[]).await, None);
-    let kv = client.kv();
-    try_join_all((2001..2999).map(|run| kv.put(format!("tick/{run}~once"), "done"))).await.unwrap();
-    assert_eq!(kept_for_ms("tick/2999", &[]).await, None);
-    assert_eq!(kept_for_ms("tick/20000", &[]).await, Some(7 * 24 * 3_600_000));
-    for other in ["tick/3000", "tick/2", "tock/2000"] {
-        assert_eq!(kept_for_ms(other, &[]).await, None, "{other}");
-    }
-    assert_eq!(kept_for_ms("tock/2001", &["--keep=1h"]).await, Some(3_600_000));
-}
-
-#[tokio::test]
-async fn a_run_stays_for_ever_if_its_caller_may_not_count_the_others() {
-    let (cluster, client) = TestCluster::with_client(1).await;
-    let own_keys = Rights { read: true, write: true, lock: true, ..Rights::default() };
-    for (name, prefix, rights) in [("all", "", Rights::ALL), ("app", "tick/2027", own_keys)] {
-        let rules = vec![Rule { keys: Keys::Prefix(prefix.into()), rights }];
-        client.access().put_role(Role { name: name.to_owned(), rules }).await.unwrap();
-    }
-    let (admin, app) = (new_user(&cluster, "all").await, new_user(&cluster, "app").await);
-    admin.access().enforce(true).await.unwrap();
-    assert_eq!(app.once("tick/2027").run(|_| async { Ok::<_, Error>(()) }).await, Ok(Some(())));
-    assert_eq!(app.kv().get("tick/2027~once").await.unwrap().unwrap().session, None);
 }

@@ -83,3 +83,20 @@ async fn a_leader_is_asked_to_yield_and_leads_until_it_closes_the_request() {
     drop(leader);
     within("the hand-over", high.wait_for_leadership()).await.unwrap();
 }
+
+#[tokio::test]
+async fn behind_a_proxy_only_the_lease_ends_a_hold() {
+    let (cluster, address) = one_member().await;
+    let heads = [("named", "HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1"), ("old", "HTTP/1.0"), ("direct", "HTTP/1.1")];
+    for (name, head) in heads {
+        let mut holder = open(&address, &format!("POST /v1/locks/{name}/hold?ttl=1h {head}\r\nX:")).await;
+        line(&mut holder, str::is_empty).await.expect("a response");
+        line(&mut holder, |_| true).await.expect("the token, or the chunk's length");
+        if name != "old" {
+            line(&mut holder, str::is_empty).await.expect("the chunk's end");
+        }
+    }
+    queue_has(&cluster, "direct", 0, 0).await;
+    queue_has(&cluster, "named", 1, 0).await;
+    queue_has(&cluster, "old", 1, 0).await;
+}

@@ -3,6 +3,7 @@
 use std::fs;
 
 use ringfence_client::Error;
+use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, http, raw, wait::poll};
 use ringfence_proto::v1::{LockReleaseRequest, SessionCloseRequest, job_outcome::Outcome};
 use serde_json::{Value, json};
@@ -169,4 +170,49 @@ async fn the_trail_records_backups_and_outcomes_and_a_metric_has_the_last_backup
         ["backup.begun", "backup.finished"].map(|event| json!([event, format, why, user, "127.0.0.1"]))
     };
     assert_eq!(backups, expected.map(both).concat());
+}
+
+#[tokio::test]
+async fn a_restored_cluster_knows_a_jobs_last_success_from_its_records() {
+    let (old, cli) = Cli::with_cluster(1).await;
+    cli.text(&words("once invoices/2026-03 -- true")).await;
+    let succeeded_ms = cli.object(&words("once invoices/2026-03 -- true")).await["finished_wall_ms"].as_f64().unwrap();
+    cli.text(&words("once invoices-test/2026-03 -- true")).await;
+    cli.text(&words("kv put invoices/2026-04~once running")).await;
+    let backup = old.directory().join("backup");
+    cli.text(&["backup", backup.to_str().unwrap()]).await;
+    let new = TestCluster::prepare(
+        Cluster::builder().name("restored").nodes(1).http().setting("monitored_jobs", "invoices=32d"),
+    );
+    new.restore(1, &backup).await;
+    new.revive(1).await;
+    let last = async || metric(&new, 1, "ringfence_job_last_success_timestamp_seconds{name=\"invoices\"}").await;
+    assert_eq!(poll("the metric", last, Option::is_some).await, Some(succeeded_ms / 1000.0));
+}
+
+#[tokio::test]
+async fn a_full_state_names_its_largest_prefix_to_those_who_may_read_it() {
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 1 << 20)).await;
+    let admin = roles_on(&cluster, &[("bob", &["--read", "app/*", "--write", "app/*"])]).await;
+    let value = "v".repeat(50_000);
+    admin.text(&["kv", "put", "app/large", &value]).await;
+    let mut number = 0;
+    while admin.run(&["kv", "put", &format!("jobs/tick/{number}"), &value]).await.status.success() {
+        number += 1;
+    }
+    let said = async |cli: &Cli, line: &[&str]| {
+        let output = cli.run(line).await;
+        raw::text(&[output.stdout, output.stderr].concat())
+    };
+    let lines = [&["kv", "put", "app/more", &value][..], &["cluster", "status"]];
+    for line in lines {
+        poll("the prefix", async || said(&admin, line).await, |said| said.contains("prefix is \"jobs/tick/\"")).await;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let bob = Cli::of(&cluster).at_home(home.path());
+    bob.text(&["login", "bob", "--password-file", path(&cluster.directory().join("password"))]).await;
+    for line in lines {
+        let said = said(&bob, line).await;
+        assert!(said.contains("full") && !said.contains("jobs/"), "{said}");
+    }
 }

@@ -4,13 +4,15 @@ use std::{fs, path::Path};
 
 use ringfence_harness::{
     TestCluster,
-    cli::Cli,
+    cli::{Cli, next_line},
     wait::{poll, until, within},
 };
-use ringfence_patterns::Streams;
+use ringfence_machine::processes::{State, Table};
+use ringfence_patterns::{Event, Expected, Streams};
+use rustix::process::Signal;
 use serde_json::json;
 
-use crate::common::{terminate, words};
+use crate::common::{send_signal, terminate, words};
 
 #[tokio::test]
 async fn the_example_builds_a_state_and_a_read_model() {
@@ -136,4 +138,50 @@ async fn a_consumer_keeps_to_its_stream_and_operators_see_move_and_remove_it() {
         let said = cli.command(&words(&reset)).stderr(std::process::Stdio::piped()).output().await.unwrap();
         assert_eq!(String::from_utf8_lossy(&said.stderr).contains("begins at version 3"), warns, "{said:?}");
     }
+}
+
+#[tokio::test]
+async fn a_follower_fails_exactly_if_a_trim_has_deleted_what_it_has_yet_to_see() {
+    let (cluster, cli) = Cli::with_cluster(1).await;
+    let client = cluster.client().await;
+    let streams = Streams::at(&client, "shop");
+    for (stream, events) in [("tea", 1), ("tea", 3), ("rum", 1), ("rum", 1), ("tea", 1)] {
+        streams.append(stream, Expected::Any, vec![Event::new("Added", "1"); events]).await.unwrap();
+    }
+    let all = cli.objects(&words("stream follow shop --count 7")).await;
+    let after = |event: usize, stream: &str| {
+        format!("stream follow shop {stream}--count 1 --after {}", all[event]["position"].as_str().unwrap())
+    };
+    // The second trim splits an append, and the third cuts it again.
+    for (through, first_safe) in [(1, 0), (2, 1), (3, 2)] {
+        assert_eq!(streams.trim("tea", through).await.unwrap(), 1);
+        let revision = client.kv().put("other", "").await.unwrap().revision;
+        client.kv().compact(revision).await.unwrap();
+        for event in 0..first_safe {
+            assert_eq!(cli.fails(3, &words(&after(event, ""))).await["error"], "NOT_FOUND");
+        }
+        assert_eq!(cli.object(&words(&after(first_safe, ""))).await, all[first_safe + 1]);
+        assert_eq!(cli.object(&words("stream follow shop --count 1")).await, all[first_safe + 1]);
+    }
+    cli.fails(3, &words("stream follow shop --after 0-0")).await;
+    streams.trim("rum", 1).await.unwrap();
+    cli.fails(3, &words(&after(3, ""))).await;
+    assert_eq!(cli.object(&words(&after(3, "tea "))).await, all[6]);
+}
+
+#[tokio::test]
+async fn a_consumers_command_is_fenced_and_dies_with_its_suspended_holders_lease() {
+    let (_cluster, cli) = Cli::with_cluster(1).await;
+    cli.text(&words("stream append shop tea Priced 10")).await;
+    let script = "echo $$ \"$RINGFENCE_CLAIMS\"; exec sleep 600";
+    let line = [words("stream follow shop --consumer prices --ttl 3s --within 1h -- sh -c"), vec![script]].concat();
+    let (consumer, mut lines) = cli.start(&line);
+    let first = next_line(&mut lines).await;
+    let (command, claims) = first.split_once(' ').unwrap();
+    send_signal(consumer.id().unwrap(), Signal::STOP);
+    let process = async || Table::OWN.find(command.parse().unwrap());
+    poll("the command's end", process, |found| found.as_ref().is_none_or(|it| it.state == State::Zombie)).await;
+    cli.until_prints(&words("lock show shop~stream/react/prices"), |queue| queue["owning"] == 0).await;
+    let late = cli.command(&words("kv put price 10")).env("RINGFENCE_CLAIMS", claims).output().await.unwrap();
+    assert_eq!(late.status.code(), Some(3), "{late:?}");
 }
