@@ -38,10 +38,11 @@ Examples:
     /// Print the events of all streams in order and wait for more, or run a command for each event.
     #[command(after_help = "\
 Each line has the position, stream, version, kind and data. Store the position with your own state,
-and continue with --after.
+and continue with --after. That fails with exit code 3 if a trim has deleted a later event.
 
 With --consumer the cluster stores the position, and one of the processes with that name runs the
 command for each event. The command gets the event as JSON in RINGFENCE_EVENT, and may get it twice.
+It runs under the consumer's lock, as under `ringfence lock run`, so its writes are fenced.
 The consumer repeats a failed event until the command succeeds, and the later events wait. With
 --park-after it sets the event aside instead, but exit code 75 (an outage) never counts as a failure.
 
