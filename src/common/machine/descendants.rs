@@ -25,6 +25,12 @@ pub fn new_mark(now: Duration) -> String {
 /// A process's id and start time, which no later process shares.
 pub type Identity = (i32, u64);
 
+/// Returns the identity of the process that has this id now. Returns `None` if there is none, or if
+/// the table describes another PID namespace.
+pub fn identify(id: i32) -> Option<Identity> {
+    Table::OWN.is_ours().then(|| Table::OWN.find(id)).flatten().map(|process| (id, process.started))
+}
+
 /// Running processes at one moment. One snapshot serves the searches for many commands.
 #[derive(Default)]
 pub struct Snapshot {
@@ -54,6 +60,12 @@ impl Snapshot {
     /// Reads all processes, after the holder's death has passed its children to `heir`.
     pub fn whole(heir: Pid) -> Self {
         Self::of(Table::OWN.all(), heir, false)
+    }
+
+    /// Reads all processes, for commands that have no mark.
+    pub fn without_marks() -> Self {
+        // No process has this parent.
+        Self::whole(Pid::from_raw(-1))
     }
 
     fn of(processes: Vec<Process>, adopter: Pid, is_holder: bool) -> Self {
@@ -89,6 +101,11 @@ impl Descendants {
     /// Replaces the descendants found so far.
     pub fn set_found(&mut self, found: &[Identity]) {
         self.found = found.iter().copied().collect();
+    }
+
+    /// Counts this process and its descendants as the command's.
+    pub fn add(&mut self, process: Identity) {
+        self.found.insert(process);
     }
 
     /// From now on, ignores daemons (processes that have started their own Unix session) and their

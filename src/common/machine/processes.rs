@@ -96,6 +96,11 @@ impl Table {
         found
     }
 
+    /// Whether the table's ids are those of this process's PID namespace.
+    pub(crate) fn is_ours(self) -> bool {
+        matches!(self, Self::Ps) || is_proc_ours()
+    }
+
     fn lists_children(self) -> bool {
         matches!(self, Self::Proc) && is_proc_ours() && Path::new("/proc/thread-self/children").exists()
     }
