@@ -176,6 +176,12 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
     let (name, Request { connection, lock, .. }) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
     let mut once = connection.client()?.once(name).with_lock(|_| timeout.into_iter().fold(lock, Lock::wait));
+    let zone = arguments.optional("zone", Arguments::text)?;
+    match arguments.optional("per", Arguments::text)? {
+        Some(period) => once = once.per(period.parse()?, zone.as_deref())?,
+        None if zone.is_some() => return Err(Failure::invalid("a zone needs a period")),
+        None => {}
+    }
     if let Some(keep) = arguments.optional("keep", Arguments::positive_duration)? {
         once = once.keep(keep);
     }

@@ -30,6 +30,8 @@ pub struct Connection {
     client: Mutex<Option<(Client, oneshot::Sender<()>)>>,
     /// Ends when the client is closed or the program exits.
     pub scope: Arc<Scope>,
+    /// The members that the program has named.
+    pub endpoints: Vec<String>,
 }
 
 impl Connection {
@@ -95,15 +97,16 @@ impl Connections {
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }
-        let connection = Arc::new(self.register(builder.build()?));
+        let connection = Arc::new(self.register(builder.build()?, settings.urls().0));
         Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings, login, numbered))]))
     }
 
-    fn register(&self, client: Client) -> Connection {
+    fn register(&self, client: Client, endpoints: Vec<String>) -> Connection {
         let (number, all) = (self.last_number.fetch_add(1, Ordering::Relaxed), self.all.clone());
         let (scope, (in_use, unused)) = (Arc::<Scope>::default(), oneshot::channel());
         all.lock().insert(number, (client.clone(), scope.clone()));
-        let connection = Connection { client: Mutex::new(Some((client.clone(), in_use))), scope: scope.clone() };
+        let connection =
+            Connection { client: Mutex::new(Some((client.clone(), in_use))), scope: scope.clone(), endpoints };
         tokio::spawn(async move {
             let _ = unused.await;
             scope.emptied().await;

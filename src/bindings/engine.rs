@@ -6,6 +6,7 @@ use std::{
     panic::AssertUnwindSafe,
     sync::{Arc, mpsc},
     thread,
+    time::Duration,
 };
 
 use futures::FutureExt as _;
@@ -17,7 +18,7 @@ use crate::{
     connection::Connections,
     failure::{Failure, Result},
     hold::Hold,
-    keeper::Work,
+    keeper::{TERMINATED, Work},
     log,
     operations::{self, Context},
     process::PerProcess,
@@ -162,10 +163,31 @@ pub fn set_working(handle: &Handle, is_working: Option<bool>) {
     }
 }
 
-/// Starts releasing a lock or session. Unlike an operation, the release can't be cancelled. For the
-/// lock of a `once` job, `succeeded` marks the job as done. Does nothing in a forked child.
-pub fn end(handle: &Handle, succeeded: bool) {
+/// Starts releasing a lock or session. Unlike an operation, the release can't be cancelled. Does
+/// nothing in a forked child.
+///
+/// `succeeded` is true to mark a `once` job as done, false if any work has failed, and otherwise
+/// `None`.
+pub fn end(handle: &Handle, succeeded: Option<bool>) {
     if let Ok(hold) = handle.require::<Hold>() {
         hold.release(succeeded);
     }
+}
+
+/// Ends a lock as a loss, because the process is about to end. Its work counts as failed.
+pub fn terminate(handle: &Handle) {
+    if let Ok(hold) = handle.require::<Hold>() {
+        hold.report_failure();
+        hold.lose(TERMINATED);
+    }
+}
+
+/// Checks by the local clock whether a lock was lost. A release or a hand-over is no loss.
+pub fn is_lost(handle: &Handle) -> bool {
+    handle.require::<Hold>().is_ok_and(|hold| hold.is_lost())
+}
+
+/// How much longer a lock is certainly held, even without a further renewal.
+pub fn remaining(handle: &Handle) -> Duration {
+    handle.require::<Hold>().ok().and_then(|hold| hold.lock()).map_or(Duration::ZERO, |lock| lock.remaining())
 }

@@ -36,6 +36,11 @@ impl Failure {
         }
     }
 
+    /// True if a lock was lost. A hand-over has the same class, but another code.
+    pub fn is_loss(&self) -> bool {
+        self.code == "not_held"
+    }
+
     pub fn closed() -> Self {
         Self::new("RingfenceError", "closed", "the client is closed")
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_client::{Claim, Error, HeldLock, LockMode, Loss, Pace, Session, SessionId, TermEnd};
+use ringfence_client::{Claim, Error, HeldLock, JobEnd, LockMode, Loss, Pace, Session, SessionId, TermEnd};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -32,6 +32,8 @@ pub struct Hold {
     scope: Arc<Scope>,
     /// The lock's claims. Empty if this is a session.
     pub claims: Vec<Claim>,
+    /// The instance id of the cluster that made the grant.
+    pub instance: Option<u64>,
     state: State,
     released: watch::Receiver<Option<Result<()>>>,
     /// Serializes calls of `proclaim`.
@@ -79,6 +81,7 @@ impl Hold {
         }
         let session_id = session.id();
         let ttl = session.ttl();
+        let instance = session.client().cluster_instance();
         let lock = if let Owned::Lock(guard, _) = &owned { Some(guard.handle()) } else { None };
         let handles = Arc::new(Mutex::new(Some((session, lock))));
         let scope = Arc::<Scope>::default();
@@ -89,6 +92,7 @@ impl Hold {
             handles,
             scope,
             claims,
+            instance,
             state,
             released,
             proclaiming: Default::default(),
@@ -105,10 +109,15 @@ impl Hold {
         Value::map([
             ("token", self.claims.first().map_or(0, |claim| claim.token).into()),
             ("claims", Value::List(self.claims.iter().map(describe).collect())),
-            ("subject", self.state.subject.message.clone().into()),
+            ("subject", self.subject().into()),
             ("session", Value::session(self.session_id)),
             ("handle", Value::handle(self)),
         ])
+    }
+
+    /// Names the lock or session in messages.
+    pub fn subject(&self) -> &str {
+        &self.state.subject.message
     }
 
     /// The state of the campaign whose term this is. Unlike [`Hold::check`], this doesn't show that
@@ -116,7 +125,7 @@ impl Hold {
     pub fn campaign_state(&self) -> &'static str {
         let is_valid = self.handles.lock().as_ref().is_some_and(|(session, _)| session.is_valid());
         match self.state.ended_at.get() {
-            _ if *self.state.is_given_up.borrow() => "waiting",
+            _ if self.is_given_up() => "waiting",
             None if is_valid && self.state.may_go_on().is_ok() => "leading",
             Some(ended_at) if ended_at.elapsed() >= self.ttl => "hung",
             _ => "stopping",
@@ -140,7 +149,7 @@ impl Hold {
     /// Records the state of the protected work. Does nothing once the package has released the
     /// hold, because the package would then never report the work's end.
     pub fn set_work(&self, work: Work) {
-        if !*self.state.is_given_up.borrow() {
+        if !self.is_given_up() {
             self.state.work.send_replace(work);
         }
     }
@@ -174,6 +183,27 @@ impl Hold {
         self.check().and_then(|()| self.state.may_go_on())
     }
 
+    pub fn is_lost(&self) -> bool {
+        self.check().is_err() && matches!(*self.state.end.borrow(), Some(End::Lost(_)))
+    }
+
+    /// True once the package has released or dropped the hold.
+    pub fn is_given_up(&self) -> bool {
+        *self.state.is_given_up.borrow()
+    }
+
+    /// True once the release has shown that the lock was held until then.
+    pub fn is_released_in_order(&self) -> bool {
+        self.released.borrow().as_ref().is_some_and(|result| !result.as_ref().is_err_and(Failure::is_loss))
+    }
+
+    /// Waits until the release is complete. Fails as soon as the lock is known to have been lost.
+    pub async fn released_in_order(&self) -> Result<()> {
+        self.ended().await?;
+        let released = report(self.released.clone()).await;
+        released.err().filter(Failure::is_loss).map_or(Ok(()), Err)
+    }
+
     async fn ended(&self) -> Result<()> {
         match self.state.ended().await {
             End::Released { .. } => Ok(()),
@@ -200,10 +230,21 @@ impl Hold {
         (pace.pause(election, end, lasted), pace)
     }
 
-    pub fn release(&self, succeeded: bool) {
+    /// Makes the lock's history show that the work has failed.
+    pub fn report_failure(&self) {
+        if let Some(lock) = self.lock() {
+            lock.report(JobEnd::Failed);
+        }
+    }
+
+    /// See [`crate::end`].
+    pub fn release(&self, succeeded: Option<bool>) {
         self.given_up.get_or_init(Instant::now);
         if self.check().is_ok() {
-            self.state.end(End::Released { succeeded });
+            if succeeded == Some(false) {
+                self.report_failure();
+            }
+            self.state.end(End::Released { succeeded: succeeded == Some(true) });
         }
         self.set_work(Work::Idle);
         self.state.is_given_up.send_replace(true);
@@ -250,7 +291,7 @@ fn describe(claim: &Claim) -> Value {
 impl Drop for Hold {
     fn drop(&mut self) {
         if *self.state.work.borrow() == Work::Idle {
-            return self.release(false);
+            return self.release(None);
         }
         self.state.end(End::Lost(CLIENT_CLOSED));
         self.set_work(Work::Unknown);
@@ -273,9 +314,14 @@ pub async fn stopping(mut arguments: Arguments) -> Result<Value> {
 
 /// Waits until the hold's release is complete. Fails if the hold was lost or handed over.
 pub async fn released(mut arguments: Arguments) -> Result<Value> {
-    let mut released = arguments.target()?.require::<Hold>()?.released.clone();
+    let released = arguments.target()?.require::<Hold>()?.released.clone();
+    report(released).await.map(|()| Value::Null)
+}
+
+/// Waits for the keeper task's report of the release.
+async fn report(mut released: watch::Receiver<Option<Result<()>>>) -> Result<()> {
     let result = released.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-    result.ok_or_else(|| Failure::internal("the task of a lock has stopped"))?.map(|()| Value::Null)
+    result.ok_or_else(|| Failure::internal("the task of a lock has stopped"))?
 }
 
 /// Sleeps for `duration`, or forever if that argument is absent. Fails when the work must stop.

@@ -35,6 +35,7 @@ const YIELDED: &str = "it took too long to yield to a candidate with a higher pr
 const UNSEEN: &str = "the program was blocked for six TTLs after the grant";
 const PANICKED: &str = "the task that watches it has panicked";
 pub const CLIENT_CLOSED: &str = "its client was closed";
+pub const TERMINATED: &str = "its process got SIGTERM";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
 /// A program that doesn't take its grant within this many TTLs counts as hung, as in Rust.
@@ -195,7 +196,7 @@ impl Keeper {
         self.handles.lock().take();
         let is_set = matches!(&owned, Owned::Lock(guard, _) if guard.claims().len() > 1);
         let is_still_held = match end {
-            End::Released { .. } | End::Lost(CLIENT_CLOSED | SESSION_ENDED) => true,
+            End::Released { .. } | End::Lost(CLIENT_CLOSED | SESSION_ENDED | TERMINATED) => true,
             End::Lost(cause) if matches!(cause, HELD_TOO_LONG | IDLE | YIELDED) || (cause == REVOKED && is_set) => {
                 self.until_given_up(&owned).await;
                 true

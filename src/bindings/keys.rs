@@ -1,5 +1,5 @@
 //! Reads and writes keys. A call goes directly through a client, through a session, or through a
-//! lock, which fences the writes.
+//! lock, which fences the writes. The locks of the [`Enclosing`] blocks fence the other writes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,6 +7,8 @@ use ringfence_client::{GetOptions, KeyValue, Kv, Op, OpResult, RangeResult, Sess
 
 use crate::{
     arguments::Arguments,
+    connection::Connection,
+    enclosing::Enclosing,
     failure::{Failure, Result},
     hold::Hold,
     sweep,
@@ -25,6 +27,8 @@ const SWEEPS_MAX: u32 = 50;
 const DELETIONS_MAX: usize = 100;
 
 struct Keys {
+    connection: Arc<Connection>,
+    enclosing: Enclosing,
     kv: Kv,
     hold: Option<Arc<Hold>>,
     session: Option<Session>,
@@ -38,7 +42,7 @@ impl Keys {
             Some(session) => session.kv().with_deadline(HELD_DEADLINE),
             None => connection.client()?.kv(),
         };
-        Ok(Self { kv, hold, session })
+        Ok(Self { connection, enclosing: Enclosing::take(arguments), kv, hold, session })
     }
 
     /// Reads all pages of a prefix at one revision.
@@ -107,10 +111,18 @@ impl Keys {
     /// Runs one write. Under a lock, the write is wrapped in a transaction that checks the fencing
     /// token.
     async fn write(&self, op: Op) -> Result<OpResult> {
-        let Some(hold) = &self.hold else { return Ok(self.unfenced(op).await?) };
-        match hold.handles()? {
-            (_, Some(lock)) => hold.guard(lock.kv().apply(op)).await,
-            (_, None) => hold.guard(self.unfenced(op)).await,
+        if let Some(hold) = &self.hold
+            && let (_, Some(lock)) = hold.handles()?
+        {
+            return hold.guard(lock.kv().apply(op)).await;
+        }
+        self.enclosing.apply(&self.connection, op, |op| self.send(op)).await
+    }
+
+    async fn send(&self, op: Op) -> Result<OpResult> {
+        match &self.hold {
+            Some(session) => session.guard(self.unfenced(op)).await,
+            None => Ok(self.unfenced(op).await?),
         }
     }
 
@@ -149,8 +161,11 @@ pub async fn write(mut arguments: Arguments) -> Result<Value> {
 }
 
 pub async fn txn(mut arguments: Arguments) -> Result<Value> {
-    let keys = Keys::new(&mut arguments)?;
+    let mut keys = Keys::new(&mut arguments)?;
     let Draft { when, then, otherwise } = transaction::read(arguments, keys.session.as_ref())?;
+    if then.iter().chain(&otherwise).all(|step| matches!(step.op, Op::Range(_))) {
+        keys.enclosing.clear();
+    }
     let has_prefix = then.iter().chain(&otherwise).any(|step| step.prefix.is_some());
     let mut sweeps = 0;
     loop {

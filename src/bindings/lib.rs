@@ -15,8 +15,9 @@
 //! - Dropping a call cancels the call, and dropping a lock's last handle releases the lock. So a
 //!   lock that is granted just as its caller gives up doesn't stay held.
 //! - When the engine itself gives up a lock, it first reports the loss, and releases the lock only
-//!   after the protected work has ended. This happens when the client closes, the program exits, a
-//!   leader yields, a lock reaches one of its limits, or another lock of the same set is lost.
+//!   after the protected work has ended. This happens when the client closes, the program exits or
+//!   gets SIGTERM, a leader yields, a lock reaches one of its limits, or another lock of the same
+//!   set is lost.
 //! - A panic fails one call, never the process.
 //!
 //! # Files, in reading order
@@ -30,6 +31,7 @@
 //! | `hold`, `keeper`, `fence` | represent a held lock, release it, and build fenced SQL |
 //! | `candidacy` | reports a campaign's status |
 //! | `keys`, `transaction`, `sweep` | read and write keys; deletions skip claims |
+//! | `enclosing` | fences a write with the locks of the blocks around it |
 //! | `streams`, `view`, `holders` | follow changes, mirror a prefix, and list a lock's holders |
 //! | `process`, `log` | guard against `fork()`, and forward the client's warnings |
 
@@ -37,6 +39,7 @@ mod arguments;
 mod candidacy;
 mod claims;
 mod connection;
+mod enclosing;
 mod engine;
 mod failure;
 mod fence;
@@ -55,6 +58,7 @@ mod value;
 mod view;
 
 pub use arguments::TimeUnit;
-pub use engine::{Call, Engine, check, end, progress, set_working};
+pub use enclosing::also_fences;
+pub use engine::{Call, Engine, check, end, is_lost, progress, remaining, set_working, terminate};
 pub use process::PerProcess;
 pub use value::{DEPTH_MAX, Handle, Value};

@@ -63,7 +63,10 @@ export class Client {
     handleOf = (client) => client.on;
   }
 
-  /** The keys. A write whose answer is lost rejects with `UnknownOutcomeError`. */
+  /**
+   * The keys. In a function under a lock, a write rejects with `LockLostError` unless the lock is
+   * held. A write whose answer is lost rejects with `UnknownOutcomeError`.
+   */
   readonly kv: Kv;
 
   /** Takes options, or just the endpoints. The client connects at its first call. */
@@ -102,7 +105,7 @@ export class Client {
 
   /**
    * Returns a decorator: each call of the function that it wraps runs under this lock. `name` may
-   * be a function, which gets the call's `this` and arguments.
+   * be a function, which gets the call's `this` and arguments. `currentLock` returns the lock.
    */
   locked(name: LockName, options: LockOptions = {}): LockDecorator {
     checked(options);
@@ -159,7 +162,9 @@ export class Client {
    */
   async once(name: Data, ...args: Work<OnceOptions, Lock, unknown>): Promise<boolean> {
     const [{ signal, ...rest }, job] = splitWork(args);
-    if (rest.timeout !== 0 && !rest.skipIfBusy) warnIfNested(clusterOf(this.on), name, false);
+    // With a period, the lock's name is longer than the job's.
+    const mayDeadlock = rest.timeout !== 0 && !rest.skipIfBusy && !rest.per;
+    if (mayDeadlock) warnIfNested(clusterOf(this.on), name, false);
     const grant = await call<Grant | null>("once", { ...rest, on: this.on, name }, signal);
     if (grant === null) return false;
     await holding(new Lock(grant, this.on), async (lock) => {

@@ -126,6 +126,7 @@ export class Election {
         try {
           await watched(term, work);
         } catch (error) {
+          entryOf(term).hasFailed = !isOver(error, term) || !isAbort(error, term);
           // No later term would make up for a last save that has failed.
           if (options.signal?.aborted && !isAbort(error, term)) throw error;
           if (!isOver(error, term)) {

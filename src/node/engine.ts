@@ -25,7 +25,8 @@ interface Engine {
   run(operation: string, args: object): Outcome;
   check(handle: Handle): Outcome;
   progress(handle: Handle): void;
-  end(handle: Handle, succeeded: boolean): void;
+  alsoFences(outer: Handle, inner: Handle): boolean;
+  end(handle: Handle, succeeded: boolean | null): void;
   setWorking(handle: Handle, isWorking: boolean | null): void;
 }
 

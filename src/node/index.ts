@@ -3,6 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 
+export { unfenced } from "./blocks";
 export {
   CampaignStatus,
   type CampaignState,
@@ -15,7 +16,7 @@ export type { Election, Leader, Term } from "./election";
 export * from "./errors";
 export type { Connection, Database, Execute } from "./fenced";
 export type { Entry, Key, Kv, PutResult, Txn, TxnResult } from "./kv";
-export type { Lock, Locks, Session } from "./locks";
+export { currentLock, type Lock, type Locks, type Session } from "./locks";
 export type {
   Abortable,
   ClaimOptions,
@@ -26,6 +27,7 @@ export type {
   LockOptions,
   LocksOptions,
   OnceOptions,
+  Period,
   PutOptions,
   SessionOptions,
   WatchOptions,

@@ -1,5 +1,6 @@
 // Reads and writes keys.
 
+import { fences } from "./blocks";
 import { call, type Handle } from "./engine";
 import { checked, type Data, type ListOptions, type PutOptions } from "./options";
 import { del, put, type Comparison, type Operation } from "./txn";
@@ -55,6 +56,10 @@ function toEntry({ create_revision, mod_revision, ...rest }: NativeEntry): Entry
   return { ...decodeKey(rest), createRevision: create_revision, modRevision: mod_revision };
 }
 
+function writing(on: Handle, request: object): object {
+  return { ...request, on, under: fences() };
+}
+
 /** The keys of the cluster. Reads are linearizable. */
 export class Kv {
   constructor(private readonly on: Handle) {}
@@ -78,17 +83,17 @@ export class Kv {
 
   /** Writes a key. */
   async put(key: Data, value: Data, options?: PutOptions): Promise<PutResult> {
-    return decodeKey(await call<NativePut>("write", { ...put(key, value, options), on: this.on }));
+    return decodeKey(await call<NativePut>("write", writing(this.on, put(key, value, options))));
   }
 
   /** Deletes a key, or all keys with a prefix except claims. Returns their number. */
   delete(key: Data | { prefix: Data }): Promise<number> {
-    return call("write", { ...del(key), on: this.on });
+    return call("write", writing(this.on, del(key)));
   }
 
   /** Does `then` if all comparisons hold, else `otherwise`, in one revision. */
   async txn(txn: Txn): Promise<TxnResult> {
-    const answer = await call<TxnResult<NativePut>>("txn", { ...checked(txn), on: this.on });
+    const answer = await call<TxnResult<NativePut>>("txn", writing(this.on, checked(txn)));
     const results = answer.results.map((one) =>
       one !== null && typeof one === "object" && "key" in one ? decodeKey(one) : one,
     );

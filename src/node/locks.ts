@@ -1,11 +1,12 @@
 // Locks and sessions while they are held.
 
 import { addAbortListener, getEventListeners, setMaxListeners } from "node:events";
+import { enclosing, enter, type Claim, type Inside } from "./blocks";
 import { call, engine, exitHooks, inBackground, unwrap, type Handle } from "./engine";
 import { LockLostError, SessionLostError } from "./errors";
 import { fence, fenced, type Connection, type Database, type Execute } from "./fenced";
 import { Kv } from "./kv";
-import { warnIfNested, within, type Claim } from "./nesting";
+import { warnIfNested } from "./nesting";
 import {
   checked,
   splitWork,
@@ -43,6 +44,12 @@ export interface Entry {
   isSignalTaken: boolean;
   /** The program has released it while it was held. */
   isReleased?: boolean;
+  /** Resolves when the release is complete. */
+  wasLost: Promise<boolean>;
+  /** The context of the function that runs under it. */
+  inside?: Inside;
+  /** That function has failed. */
+  hasFailed?: boolean;
 }
 
 const entries = new Map<Handle, Entry>();
@@ -54,12 +61,18 @@ export function clusterOf(owner: Handle): string {
   return clusters.get(entries.get(owner)?.owners.at(-1) ?? owner) ?? "";
 }
 
+/** The signal's listeners belong to the lock's function, so their writes are fenced too. */
+function abort({ controller, inside }: Entry, reason: unknown): void {
+  if (inside && !controller.signal.aborted) inside(() => controller.abort(reason));
+  else controller.abort(reason);
+}
+
 /** Aborts the signals of a client's or session's locks. Those in a block stay until it ends. */
 export function prepareClose(owner: Handle, cause: string): void {
   for (const entry of entries.values()) {
     if (entry.isReleased || !entry.owners.includes(owner)) continue;
     entry.loss ??= entry.lost(cause);
-    entry.controller.abort(entry.loss);
+    abort(entry, entry.loss);
     engine().setWorking(entry.handle, entry.inBlock);
   }
 }
@@ -109,12 +122,17 @@ abstract class Hold {
       token === 0
         ? new SessionLostError(`${subject} was lost: ${cause}`, "session_lost")
         : new LockLostError(`${subject} was lost: ${cause}`, "not_held");
+    const wasLost = inBackground("released", { on: handle }).then(
+      () => false,
+      (error: unknown) => error instanceof LockLostError && error.code !== "handed_over",
+    );
     this.#entry = {
       handle,
       owners,
       claims,
       controller,
       lost,
+      wasLost,
       inBlock: false,
       isSignalTaken: false,
     };
@@ -122,13 +140,13 @@ abstract class Hold {
     // The engine gives up a grant that nothing checks.
     engine().check(handle);
     setMaxListeners(Infinity, controller.signal);
-    const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
+    const listener = stop && addAbortListener(stop, () => abort(this.#entry, stop.reason));
     void inBackground("stopping", { on: handle })
-      .catch((loss: unknown) => controller.abort(loss))
+      .catch((loss: unknown) => abort(this.#entry, loss))
       .then(async () => {
         listener?.[Symbol.dispose]();
         // After a loss that leaves the lease intact, a close must still know of running work.
-        await inBackground("released", { on: handle }).catch(() => {});
+        await wasLost;
         entries.delete(handle);
       });
   }
@@ -181,11 +199,11 @@ abstract class Hold {
   protected async end(): Promise<void> {
     if (this instanceof Session) prepareClose(this.grant.handle, "its session was closed");
     if (this.held) this.#entry.isReleased = true;
-    engine().end(this.grant.handle, false);
+    engine().end(this.grant.handle, this.#entry.hasFailed ? false : null);
     try {
       this.check();
     } catch (reason) {
-      this.#entry.controller.abort(reason);
+      abort(this.#entry, reason);
     }
     await call("released", { on: this.grant.handle }).catch(allowHandOver);
     if (this.#entry.loss) throw this.#entry.loss;
@@ -322,13 +340,27 @@ export function firstClaim(lock: Claims): { name: Buffer; token: number } {
   return { name, token };
 }
 
-/** Runs `work`, and warns if it waits for a lock that `held` has. */
+/** Runs `work` in a context that knows its lock. */
 export function watched<Held extends Claims | Session, T>(
   held: Held,
   work: (held: Held) => T | PromiseLike<T>,
-): Promise<T> {
-  const { handle, claims } = entryOf(held);
-  return within({ cluster: clusterOf(handle), claims, isHeld: () => held.held }, () => work(held));
+): T | PromiseLike<T> {
+  if (held instanceof Session) return work(held);
+  const entry = entryOf(held);
+  const { handle, claims, wasLost } = entry;
+  entry.inside = enter({ lock: held, handle, cluster: clusterOf(handle), claims }, wasLost);
+  // An async function also starts a lazy thenable, such as a query, inside the context.
+  return entry.inside(async () => await work(held));
+}
+
+/**
+ * Returns the lock or term of the innermost function that runs under one, such as a method with
+ * `client.locked`. Throws if there is none.
+ */
+export function currentLock(): Lock {
+  const block = enclosing().findLast(({ lock }) => lock instanceof Lock);
+  if (!block) throw new Error("this code doesn't run in a function under a lock");
+  return block.lock as Lock;
 }
 
 /** Runs `work`, then releases. A loss wins over the work's own error, which becomes its cause. */
@@ -342,6 +374,7 @@ export async function holding<Held extends Claims | Session, T>(
     held.check();
     result = await watched(held, work);
   } catch (cause) {
+    entryOf(held).hasFailed = true;
     await held[Symbol.asyncDispose]().catch((loss: Error) => {
       if (!(cause instanceof LockLostError)) throw Object.assign(loss, { cause });
     });

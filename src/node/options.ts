@@ -66,10 +66,16 @@ export interface ClaimsOptions extends Omit<ClaimOptions, "shared" | "permits"> 
 
 export interface LocksOptions extends ClaimsOptions, LeaseOptions {}
 
+export type Period = "minute" | "hour" | "day" | "week" | "month";
+
 export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
+  /** Runs the job once in each such period, which is appended to the name. */
+  per?: Period;
+  /** The periods' time zone, such as "Europe/Berlin". Default: the local one. */
+  zone?: string;
   /**
-   * Milliseconds for which the cluster remembers the run. By default, it remembers a job's first
-   * 1000 runs for ever, and later ones for 7 days.
+   * Milliseconds for which the cluster remembers the run. By default that is for ever, or with
+   * `per` for three periods and at least 7 days.
    */
   keep?: number;
   /** Returns false instead of waiting for another caller that runs the job. */

@@ -73,7 +73,12 @@ impl Engine {
     }
 
     #[napi(catch_unwind)]
-    pub fn end(&self, handle: &External<Handle>, succeeded: bool) {
+    pub fn also_fences(&self, outer: &External<Handle>, inner: &External<Handle>) -> bool {
+        bindings::also_fences(outer, inner)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn end(&self, handle: &External<Handle>, succeeded: Option<bool>) {
         bindings::end(handle, succeeded);
     }
 

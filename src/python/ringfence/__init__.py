@@ -9,10 +9,11 @@
 from ._campaign import CampaignStatus
 from ._client import Client, Election, Session
 from ._kv import Kv, Stream
-from ._locks import Lock, Locks, Term
+from ._locks import Lock, Locks, Term, current_lock
 from ._native import VERSION
 from ._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
 from ._view import View
+from ._work import unfenced
 from .errors import (
     CompactedError,
     ForkedError,
@@ -80,12 +81,14 @@ __all__ = [
     "WaitTimeoutError",
     "absent",
     "create_revision",
+    "current_lock",
     "delete",
     "exists",
     "get",
     "holds",
     "mod_revision",
     "put",
+    "unfenced",
     "value",
     "version",
 ]

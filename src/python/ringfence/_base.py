@@ -10,9 +10,12 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
+from ._commands import record_commands
 from ._engine import logger, prepare_close, process, run, wait
 from ._native import Handle, Interrupted
+from ._termination import end_commands, termination
 from ._types import Data, Seconds
+from ._work import Work, unfenced
 from .errors import (
     ForkedError,
     LockLostError,
@@ -134,12 +137,15 @@ class BaseHold:
         # Each ends a fenced transaction after a loss.
         self._transactions: set[Callable[[], None]] = set()
         self._has_cut = False
-        self._succeeded = False
+        # True if the job of `once` has succeeded, and False if any block has failed.
+        self._succeeded: bool | None = None
         self._pid: int | None = None
         # The thread that took it, or that runs its block.
         self._thread: threading.Thread | None = None
         self._taker: object = None
         self._in_block = False
+        # A session's block has none.
+        self._work: Work | None = None
         self._idle_at_exit = False
         # The exception that was being handled when the block began.
         self._earlier_error: BaseException | None = None
@@ -197,7 +203,9 @@ class BaseHold:
             raise RuntimeError("a lock or session can be taken once; ask the client for another")
         self._pid = os.getpid()
         waits = self._arguments.get("timeout") != 0 and not self._arguments.get("skip_if_busy")
-        warning = self._warn_if_nested(taker) if waits else None
+        # With a period, the lock's name is longer than the job's.
+        may_deadlock = waits and not self._arguments.get("per")
+        warning = self._warn_if_nested(taker) if may_deadlock else None
         return {"on": self._source(), "warning": warning, **self._arguments}
 
     def _wanted(self) -> list[tuple[object, bool]]:
@@ -241,6 +249,46 @@ class BaseHold:
         self._thread, self._earlier_error = threading.current_thread(), sys.exception()
         self._in_block = True
         self._target().set_working(True)
+        if self._granted()["claims"]:
+            record_commands()
+            self._work = Work(self)
+            self._work.begin()
+            termination().add(self._work)
+
+    def _end_block(self, error: BaseException | None) -> None:
+        """Starts the release. An exception may interrupt this, so it can be repeated."""
+        if self._work:
+            self._work.end()
+        if self._work is None or self._pid != os.getpid():
+            return self._end()
+        if self._work.is_terminated or (error is not None and self._counts_as_failed(error)):
+            self._succeeded = False
+        if self._work.has_lost_commands():
+            self._work.kill_commands()
+        elif self._work.is_terminated:
+            end_commands([self._work])
+        self._end()
+        termination().remove(self._work)
+
+    def _counts_as_failed(self, error: BaseException) -> bool:
+        """Judges the exception that ends a block, for the lock's history."""
+        is_clean_exit = isinstance(error, SystemExit) and error.code in (None, 0)
+        return not is_clean_exit and not isinstance(error, GeneratorExit)
+
+    def _after_release(self, loss: RingfenceError | None) -> None:
+        """Ends the block's commands after a loss that only the release has noticed."""
+        work = self._work
+        # A cycle of references would keep the client open until the next garbage collection.
+        self._work = None
+        if work and loss and self._interrupts and loss.code != HANDED_OVER:
+            work.kill_commands()
+
+    def _on_command(self) -> None:
+        """Learns that the block has started a command."""
+
+    def _stop_from_outside(self) -> bool:
+        """Stops the block's task or greenlet. Returns False if the caller must raise instead."""
+        raise NotImplementedError
 
     def _belongs_to(self, owner: object) -> bool:
         parent = getattr(self._source, "__self__", None)
@@ -286,7 +334,8 @@ class BaseHold:
     def _report_loss(self) -> object:
         if not process().exiting and not self._is_handing_over():
             logger().warning("%s", self._loss)
-        return self._on_lost(self._loss) if self._on_lost and self._loss else None
+        with unfenced():
+            return self._on_lost(self._loss) if self._on_lost and self._loss else None
 
     def _resume_exit(self, error: BaseException | None, ours: bool = False) -> None:
         """Raises the exit that the block was carrying out when a loss replaced it with `error`."""
@@ -407,6 +456,19 @@ class BaseTerm(BaseLock):
         if is_cancellation(error):
             return not self._was_cancelled
         return isinstance(error, Exception) or type(error).__module__ in _GREENLET_TIMEOUTS
+
+    def _counts_as_failed(self, error: BaseException) -> bool:
+        """A hand-over and the campaign's cancellation are no failures."""
+        failure = self._target().check()[0]
+        is_handed_over = failure is not None and failure["code"] == HANDED_OVER
+
+        def is_stop(one: BaseException) -> bool:
+            if is_cancellation(one):
+                return self._was_cancelled or is_handed_over
+            is_notice = isinstance(one, Interrupted | LockLostError) and is_handed_over
+            return is_notice or type(one).__name__ == "GreenletExit"
+
+        return super()._counts_as_failed(error) and not all(map(is_stop, _leaves(error)))
 
     def _absorb(self, error: BaseException | None) -> bool:
         if error is None or not all(map(self._is_failure, _leaves(error))):

@@ -20,8 +20,8 @@ from ._threads import blocked_signals
 # A process ignores these by default, so one that arrives after the block does no harm.
 _CANDIDATES = (signal.SIGURG, signal.SIGWINCH)
 # gevent and mod_wsgi replace the wrapper in `signal`.
-_set_handler: Callable[[int, object], object] = sys.modules["_signal"].signal
-_DEFAULT: int = sys.modules["_signal"].SIG_DFL
+set_handler: Callable[[int, object], object] = sys.modules["_signal"].signal
+DEFAULT_ACTION: int = sys.modules["_signal"].SIG_DFL
 
 
 class _Loan(NamedTuple):
@@ -48,9 +48,9 @@ def borrow_signal() -> None:
     if _loan and _loan.is_intact():
         return
     for number in _CANDIDATES:
-        if signal_action(number) == _DEFAULT and number not in blocked_signals():
+        if signal_action(number) == DEFAULT_ACTION and number not in blocked_signals():
             with suppress(ValueError):  # This isn't the main thread.
-                _set_handler(number, _do_nothing)
+                set_handler(number, _do_nothing)
                 _loan = _Loan(number, threading.get_ident(), signal_action(number))
             return
 
@@ -60,7 +60,7 @@ def return_signal() -> None:
     global _loan
     if _loan and _loan.thread == threading.get_ident():
         if _loan.is_intact():
-            _set_handler(_loan.number, _DEFAULT)
+            set_handler(_loan.number, DEFAULT_ACTION)
         _loan = None
 
 

@@ -1,88 +1,133 @@
-"""Ends the command that an interrupted thread runs with `subprocess.run` or `subprocess.call`.
+"""Records the commands that a block starts, so that a loss or SIGTERM can end them.
 
-After an exception, those functions kill only their own child, which may be a shell whose programs
-would work on. And outside the main thread, the exception arrives only after the command's end.
+Python has no hook that reports a new child's id. So the first block wraps the standard ways to
+start a command. Outside a block, the wrappers only call the originals.
 """
 
 import os
-import signal
-from collections.abc import Callable, Iterable
+import posix
+import sys
+from collections.abc import Callable
 from contextlib import suppress
-from types import FrameType
+from functools import wraps
+from types import FrameType, ModuleType
+from typing import Any
 
-_MODULES = ("subprocess", "gevent.subprocess")
-_RUNNERS = ("run", "call")
+from ._native import start_shell
+from ._work import Work, own_enclosing
+from .errors import LockLostError, _unwrap
 
-
-def is_starting_command(frame: FrameType) -> bool:
-    """True where an exception would leave a new child process without an owner."""
-    if _is_in(frame, _RUNNERS):
-        return True
-    return any(_is_in(one, ("Popen.__init__", "Popen.__enter__")) for one in _stack(frame))
-
-
-def interrupt_with_command(frame: FrameType, interrupt: Callable[[], bool]) -> bool:
-    """Calls `interrupt`, and kills the command's processes if that succeeds.
-
-    They are stopped meanwhile. So they start no others, and the thread can't take their death for
-    the command's end.
-    """
-    stopped = _stop_with_descendants(_commands(frame))
-    is_sent = False
-    try:
-        is_sent = interrupt()
-    finally:
-        _send(signal.SIGKILL if is_sent else signal.SIGCONT, reversed(stopped))
-    return is_sent
+# Their constructors leave the child's id in `pid`. uvloop uses only the last one.
+_CLASSES = {"subprocess": "Popen", "gevent.subprocess": "Popen", "asyncio.subprocess": "Process"}
+_wrapped_classes: set[type] = set()
 
 
-def kill_command(frame: FrameType | None) -> None:
-    """Ends the command of a greenlet, which gets no interruption."""
-    _send(signal.SIGKILL, reversed(_stop_with_descendants(_commands(frame))))
+def record_commands() -> None:
+    """Installs the wrappers that are missing."""
+    import subprocess  # noqa: F401  It is slow to import, but the block itself may import it.
+
+    for module, name in _CLASSES.items():
+        kind: Any = getattr(sys.modules.get(module), name, None)
+        if isinstance(kind, type) and kind not in _wrapped_classes:
+            _wrapped_classes.add(kind)
+            # asyncio makes its object after the child has started.
+            wrapper = _recording(kind.__init__, may_refuse=name == "Popen")  # type: ignore[misc]
+            kind.__init__ = wrapper  # type: ignore[misc]
+    for name, (original, wrapper) in _FUNCTIONS.items():
+        if getattr(os, name) is original:
+            _replace(name, original, wrapper)
 
 
-def _stack(frame: FrameType | None) -> Iterable[FrameType]:
+def is_starting_command(frame: FrameType | None) -> bool:
+    """True where an exception could leave a new child process unrecorded."""
     while frame:
-        yield frame
+        if frame.f_code.co_name == "start_and_record" and frame.f_globals is globals():
+            return True
         frame = frame.f_back
+    return False
 
 
-def _is_in(frame: FrameType, functions: tuple[str, ...]) -> bool:
-    return frame.f_code.co_qualname in functions and frame.f_globals.get("__name__") in _MODULES
+def _replace(name: str, original: object, wrapper: object) -> None:
+    """Also replaces the copies that `from os import …` has made."""
+    for module in list(sys.modules.values()):
+        if issubclass(type(module), ModuleType) and module is not posix:
+            # Any other access would load a lazy module.
+            variables = object.__getattribute__(module, "__dict__")
+            if variables.get(name) is original:
+                variables[name] = wrapper
 
 
-def _commands(frame: FrameType | None) -> list[int]:
-    return [
-        value.pid
-        for runner in _stack(frame)
-        if _is_in(runner, _RUNNERS)
-        for value in list(runner.f_locals.values())
-        if isinstance(value, runner.f_globals["Popen"]) and value.returncode is None
-    ]
+def _recording(start: Callable[..., Any], may_refuse: bool = True) -> Callable[..., Any]:
+    """Wraps a constructor, or a function that returns the child's id."""
+
+    def start_and_record(works: list[Work], arguments: Any, keywords: Any) -> Any:
+        is_clean_up = _is_clean_up()
+        if may_refuse and not is_clean_up:
+            _require_no_loss(works)
+        pid = None
+        try:
+            pid = start(*arguments, **keywords)
+        finally:
+            child = pid or (getattr(arguments[0], "pid", None) if arguments else None)
+            if isinstance(child, int):
+                for work in works:
+                    is_late = is_clean_up and work.has_lost_commands()
+                    (work.clean_ups if is_late else work.commands).add(child)
+                    work.lock._on_command()
+        if not is_clean_up:
+            _require_no_loss(works)
+        return pid
+
+    @wraps(start)
+    def wrapper(*arguments: Any, **keywords: Any) -> Any:
+        if works := own_enclosing():
+            return start_and_record(works, arguments, keywords)
+        return start(*arguments, **keywords)
+
+    return wrapper
 
 
-def _stop_with_descendants(found: list[int]) -> list[int]:
-    """Returns the processes, each after its parent."""
-    stopped: list[int] = []
-    while found:
-        _send(signal.SIGSTOP, found)
-        stopped += found
-        parents = _parents()
-        found = [one for one in parents if parents[one] in stopped and one not in stopped]
-    return stopped
+def _is_clean_up() -> bool:
+    """True while the running code handles an interruption, a cancellation, an exit or a loss."""
+    error, seen = sys.exception(), set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, LockLostError) or not isinstance(error, Exception):
+            return True
+        seen.add(id(error))
+        error = error.__context__
+    return False
 
 
-def _parents() -> dict[int, int]:
-    """Returns each process's parent, or nothing on a system without Linux's /proc."""
-    parents = {}
-    with suppress(OSError):
-        for name in filter(str.isdecimal, os.listdir("/proc")):
-            with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb", 0) as stat:
-                parents[int(name)] = int(stat.read(1024).rpartition(b")")[2].split()[1])
-    return parents
+def _require_no_loss(works: list[Work]) -> None:
+    for work in works:
+        if work.has_lost_commands():
+            work.commands.kill()
+            _unwrap(work.handle.check())
 
 
-def _send(number: int, processes: Iterable[int]) -> None:
-    for process in processes:
-        with suppress(OSError):  # It has ended, or belongs to another user.
-            os.kill(process, number)
+_start_shell = _recording(start_shell)
+
+
+@wraps(posix.system)
+def _system(command: Any) -> int:
+    # C's `system` hides its child's id, and runs no signal handler of Python before it returns.
+    if not own_enclosing():
+        return posix.system(command)
+    sys.audit("os.system", os.fsencode(command))
+    pid = _start_shell(os.fsdecode(command))
+    try:
+        return posix.waitpid(pid, 0)[1]
+    except ChildProcessError:
+        return -1  # The program ignores SIGCHLD.
+    except BaseException:
+        # The caller can't wait for the command, which must not outlast an orderly release.
+        with suppress(ChildProcessError):
+            posix.waitpid(pid, 0)
+        raise
+
+
+_FUNCTIONS: dict[str, tuple[object, Callable[..., Any]]] = {
+    "system": (posix.system, _system),
+    "posix_spawn": (posix.posix_spawn, _recording(posix.posix_spawn)),
+    "posix_spawnp": (posix.posix_spawnp, _recording(posix.posix_spawnp)),
+}

@@ -317,7 +317,7 @@ def prepare_close(owner: object) -> None:
 
 
 @atexit.register
-def _release_all() -> None:
+def release_all() -> None:
     if current := _processes.get(os.getpid()):
         current.exiting = True
         for hold in current.holds.copy():

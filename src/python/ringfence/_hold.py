@@ -12,18 +12,21 @@ from typing import Any
 
 from ._base import BaseHold, errors_since, is_cancellation
 from ._blocking_calls import borrow_signal, end_blocking_call, return_signal
-from ._commands import interrupt_with_command, kill_command
 from ._engine import process, uses_greenlets, wait
 from ._interruption import is_safe, on_ignored, on_raised, without_collector
 from ._native import Block, Interrupted
 from ._patience import CHECK_PAUSE, Patience, describe, warn_of_repetition
+from ._termination import Terminated
 from ._threads import blocked_signals, with_mask
+from ._work import Work
 from .errors import LockLostError, SessionLostError
 
 # Seconds between two attempts to find a thread at a safe place.
 _RETRY_PAUSE = 0.001
 # Seconds between two signals for a thread that has yet to receive its interruption.
 _SIGNAL_PAUSE = 0.01
+# Seconds for which a loss keeps commands frozen while it can't interrupt their thread.
+_FREEZE_TIME = 0.1
 # The blocks that can be interrupted now, each with its thread.
 _blocks: dict["Hold", int] = {}
 
@@ -105,14 +108,23 @@ class Hold(BaseHold, Block):
     def _ended(self, outcome: list[Any]) -> None:
         if not self._record_end(outcome):
             return
-        if (greenlet := self._greenlet) is not None and not self._is_handing_over():
-            kill_command(greenlet.gr_frame)
         if not self._interruptions:
             # A hand-over's interruption may still wait for a blocking call, which a loss must end.
             self._rearm()
-        if not self._try_interrupt():
-            process().retry(self._try_interrupt)
+        attempt: Callable[[], bool] = self._try_interrupt
+        if (work := self._work) and work.has_lost_commands():
+            # Their thread must not take their death for the end of their job, and go on.
+            work.commands.freeze()
+            attempt = partial(self._interrupt_and_kill, work, time.monotonic() + _FREEZE_TIME)
+        if not attempt():
+            process().retry(attempt)
         self._start_insisting()
+
+    def _interrupt_and_kill(self, work: Work, deadline: float) -> bool:
+        is_interrupted = self._try_interrupt()
+        if is_interrupted or time.monotonic() > deadline:
+            work.commands.kill()
+        return is_interrupted
 
     def _start_insisting(self) -> None:
         if self in _blocks and self._pid == os.getpid() and not self._is_handing_over():
@@ -158,13 +170,11 @@ class Hold(BaseHold, Block):
         if not is_safe(frame, offset, line) or not is_due():
             return False
         arrived = self._interruptions
-        interrupt = partial(self._interrupt_at, sys._current_frames, code, offset)
-        # During a hand-over the lock is still held, so the thread's call may finish.
-        is_urgent = not self._is_handing_over()
-        if not (interrupt_with_command(frame, interrupt) if is_urgent else interrupt()):
+        if not self._interrupt_at(sys._current_frames, code, offset):
             return False
         process().wake(thread)
-        if is_urgent and end_blocking_call(thread):
+        # During a hand-over the lock is still held, so the thread's call may finish.
+        if not self._is_handing_over() and end_blocking_call(thread):
             with suppress(RuntimeError):  # No thread is left, or Python is shutting down.
                 with_mask(partial(_thread.start_new_thread, self._signal_again, (thread, arrived)))
         return True
@@ -182,11 +192,13 @@ class Hold(BaseHold, Block):
         if self._grant is None:
             self._take()
         self._begin_block()
+        if self._work and self._work.is_terminated:
+            raise Terminated
         thread = threading.get_ident()
         self._outer = [
             hold for hold, owner in _blocks.copy().items() if owner == thread and not hold._loss
         ]
-        if self._interrupts and uses_greenlets():
+        if uses_greenlets():
             self._greenlet = sys.modules["greenlet"].getcurrent()
         if not self._interrupts or _shares_thread():
             return None
@@ -196,15 +208,24 @@ class Hold(BaseHold, Block):
             self._start_insisting()
         return thread
 
-    def _leave(self) -> None:
-        self._end()
+    def _stop_from_outside(self) -> bool:
+        gevent = sys.modules.get("gevent")
+        if gevent is None or self._greenlet in (None, gevent.getcurrent()):
+            return False
+        gevent.get_hub().loop.run_callback_threadsafe(self._greenlet.throw, Terminated)
+        return True
+
+    def _leave(self, error: BaseException | None) -> None:
+        # A block in a coroutine can't tell whose cancellation it has met.
+        self._was_cancelled = is_cancellation(error) and _shares_thread()
+        self._end_block(error)
         self._greenlet = None
         _blocks.pop(self, None)
         if threading.get_ident() not in _blocks.copy().values():
             return_signal()
 
     def _exit(self, error: BaseException | None) -> bool:
-        self._leave()
+        self._leave(error)
         if self._pid != os.getpid():
             return False
         loss = None
@@ -212,8 +233,7 @@ class Hold(BaseHold, Block):
             self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        # A block in a coroutine can't tell whose cancellation it has met.
-        self._was_cancelled = is_cancellation(error) and _shares_thread()
+        self._after_release(loss)
         if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error)

@@ -39,6 +39,7 @@ _GUARDED_WAITS = {
     "Thread._wait_for_tstate_lock": "lock.acquire(",
     "Thread.join": "handle.join(",
 }
+_CRITICAL_MODULES = (__name__, "ringfence._fenced", "ringfence._termination", "ringfence._work")
 _SIGNALS = signal.valid_signals()
 
 
@@ -102,13 +103,13 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
 
 
 def _is_in_critical_section(frame: FrameType | None) -> bool:
-    """True where an exception is ignored, or leaves a transaction open or a test's server down."""
+    """True where an exception is ignored, or leaves a transaction or other state half changed."""
     while frame:
         module = frame.f_globals.get("__name__")
-        if frame.f_code.co_name == "__del__" or module == __name__:
+        if frame.f_code.co_name == "__del__" or module in _CRITICAL_MODULES:
             return True
         is_restart = frame.f_code.co_name in ("outage", "kill_leader")
-        if module == "ringfence._fenced" or (module == "ringfence.testing" and is_restart):
+        if module == "ringfence.testing" and is_restart:
             return True
         frame = frame.f_back
     return False

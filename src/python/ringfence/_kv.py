@@ -7,6 +7,7 @@ from . import txn
 from ._base import BaseStream, T, Target
 from ._engine import wait
 from ._types import Data, Entry, PutResult, TxnResult, to_entry, to_txn_result
+from ._work import fences
 from .txn import Comparison, Operation
 
 
@@ -39,11 +40,13 @@ class Kv:
     ) -> PutResult:
         """Writes a key. `bind` deletes it with the session; `sequential` appends a counter."""
         operation = txn.put(key, value, bind=bind, sequential=sequential)
-        return PutResult(**wait("write", on=self._target(), **operation))
+        return PutResult(**wait("write", on=self._target(), under=fences(), **operation))
 
     def delete(self, key: Data | None = None, *, prefix: Data | None = None) -> int:
         """Deletes a key, or all keys with a prefix except claims. Returns their number."""
-        return int(wait("write", on=self._target(), **txn.delete(key, prefix=prefix)))
+        return int(
+            wait("write", on=self._target(), under=fences(), **txn.delete(key, prefix=prefix))
+        )
 
     def txn(
         self,
@@ -53,7 +56,8 @@ class Kv:
         otherwise: Sequence[Operation] = (),
     ) -> TxnResult:
         """Does `then` if all comparisons hold, else `otherwise`, in one revision."""
-        fields = wait("txn", on=self._target(), when=when, then=then, otherwise=otherwise)
+        parts = dict(when=when, then=then, otherwise=otherwise)
+        fields = wait("txn", on=self._target(), under=fences(), **parts)
         return to_txn_result(fields)
 
 

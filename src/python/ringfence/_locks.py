@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import wraps
 from types import CoroutineType
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from ._base import BaseClaims, BaseLock, BaseLocks, BaseTerm, P, T, allowing_hand_over
 from ._engine import wait
@@ -12,6 +12,7 @@ from ._fenced import fence_within, fenced
 from ._hold import Hold
 from ._kv import Kv
 from ._types import Data, Database, Seconds
+from ._work import innermost
 from .errors import LockLostError
 
 
@@ -58,7 +59,7 @@ class _Claims(BaseClaims, Hold):
         return fenced(self, connection, database)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Decorates a function: each call takes a lock with these arguments."""
+        """Decorates a function: each call takes a lock, which `current_lock` returns."""
         from ._decorator import LockPerCall  # Its `inspect` is slow to import.
 
         if isinstance(function, staticmethod | classmethod):
@@ -93,3 +94,11 @@ class Term(BaseTerm, Lock):
     def proclaim(self, value: Data) -> None:
         """Changes the value that observers see."""
         wait("proclaim", on=self._target(), value=value)
+
+
+def current_lock() -> Lock | Locks:
+    """Returns the lock of the innermost block or decorated function around the caller.
+
+    Raises `RuntimeError` if there is none.
+    """
+    return cast(Lock | Locks, innermost(_Claims))

@@ -6,6 +6,7 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 Data: TypeAlias = str | bytes | bytearray | memoryview
 Seconds: TypeAlias = float | timedelta
 Database: TypeAlias = Literal["postgres", "mysql"]
+Period: TypeAlias = Literal["minute", "hour", "day", "week", "month"]
 
 
 # Programs unpack and compare these tuples, so newer fields are attributes of subclasses.

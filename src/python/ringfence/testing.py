@@ -16,6 +16,7 @@ from ._base import BaseClaims
 from ._client import Client
 from ._engine import wait
 from ._types import Data
+from ._work import unfenced
 from .errors import LockLostError, RingfenceError
 
 __all__ = ["Server", "ServerError"]
@@ -126,7 +127,7 @@ class Server:
         # The developer's own settings must not reach the server.
         variables = {k: v for k, v in os.environ.items() if not k.startswith("RINGFENCE_")}
         try:
-            with log.open("w") as errors:
+            with log.open("w") as errors, unfenced():
                 # If this process dies, the pipe to the server's input closes, which stops it.
                 self._process = subprocess.Popen(
                     [program, *_OPTIONS, "--client-listen", self.endpoint, "--data-dir", data],

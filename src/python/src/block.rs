@@ -47,7 +47,7 @@ impl Block {
         }
         let thread = match call(&this, "_enter", None).and_then(|thread| thread.extract()) {
             Ok(thread) => thread,
-            Err(error) => return call(&this, "_leave", None).and(Err(error)),
+            Err(error) => return call(&this, "_leave", Some(error.value(this.py()).as_any())).and(Err(error)),
         };
         this.get().0.lock().thread = thread;
         let was_lost = this.get().0.lock().interrupted;
@@ -59,20 +59,21 @@ impl Block {
 
     fn __exit__(this: Bound<'_, Self>, _kind: Py<PyAny>, error: Py<PyAny>, _traceback: Py<PyAny>) -> PyResult<bool> {
         let py = this.py();
+        let error = Some(error.bind(py));
         let was_interrupted = {
             let mut state = this.get().0.lock();
             state.thread.take().is_some() && state.interrupted
         };
         // If an exception is still pending, Python raises it as soon as any Python code runs, here
         // `_leave`.
-        let pending = was_interrupted.then(|| call(&this, "_leave", None).err()).flatten();
+        let pending = was_interrupted.then(|| call(&this, "_leave", error).err()).flatten();
         let suppress = match pending.filter(|pending| !pending.is_instance_of::<Interrupted>(py)) {
             Some(other) => Err(other),
-            None => call(&this, "_exit", Some(error)).and_then(|suppress| suppress.extract()),
+            None => call(&this, "_exit", error).and_then(|suppress| suppress.extract()),
         };
         // Ctrl-C, or the loss of an outer lock, may have interrupted `_exit` before `_exit` could
         // release this block's lock. So `_leave` runs after any error.
-        suppress.or_else(|error| call(&this, "_leave", None).and(Err(error)))
+        suppress.or_else(|later| call(&this, "_leave", error).and(Err(later)))
     }
 
     /// Records that the lock is lost. Returns the id of the thread that is inside the block, unless
@@ -127,7 +128,11 @@ unsafe extern "C-unwind" {
 /// When Python before 3.14 exits, it ends daemon threads with `pthread_exit`, which unwinds their
 /// stacks. If the unwinding reaches PyO3's panic handler, the process aborts. So this function
 /// parks such a thread forever, as Python 3.14 itself does.
-fn call<'py>(this: &Bound<'py, Block>, name: &str, argument: Option<Py<PyAny>>) -> PyResult<Bound<'py, PyAny>> {
+fn call<'py>(
+    this: &Bound<'py, Block>,
+    name: &str,
+    argument: Option<&Bound<'py, PyAny>>,
+) -> PyResult<Bound<'py, PyAny>> {
     struct ParkOnUnwind;
 
     impl Drop for ParkOnUnwind {

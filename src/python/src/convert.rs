@@ -13,7 +13,7 @@ use pyo3::{
 use ringfence_bindings::{self as bindings, DEPTH_MAX, Value};
 
 #[pyclass(frozen, module = "ringfence._native")]
-pub struct Handle(bindings::Handle);
+pub struct Handle(pub bindings::Handle);
 
 #[pymethods]
 impl Handle {
@@ -25,7 +25,15 @@ impl Handle {
         bindings::progress(&self.0);
     }
 
-    fn end(&self, succeeded: bool) {
+    fn is_lost(&self) -> bool {
+        bindings::is_lost(&self.0)
+    }
+
+    fn also_fences(&self, inner: &Self) -> bool {
+        bindings::also_fences(&self.0, &inner.0)
+    }
+
+    fn end(&self, succeeded: Option<bool>) {
         bindings::end(&self.0, succeeded);
     }
 

@@ -6,6 +6,7 @@
 
 mod block;
 mod calls;
+mod commands;
 mod convert;
 mod signals;
 
@@ -18,7 +19,11 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<calls::Call>()?;
     module.add_class::<calls::Engine>()?;
     module.add_class::<calls::Mailbox>()?;
+    module.add_class::<commands::Commands>()?;
     module.add_class::<convert::Handle>()?;
+    module.add_class::<signals::Sigterm>()?;
+    module.add_function(wrap_pyfunction!(commands::start_shell, module)?)?;
+    module.add_function(wrap_pyfunction!(commands::terminate_commands, module)?)?;
     module.add_function(wrap_pyfunction!(signals::signal_action, module)?)?;
     module.add("Interrupted", module.py().get_type::<block::Interrupted>())?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))

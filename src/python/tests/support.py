@@ -1,5 +1,6 @@
 """Helpers of the tests. All waits have a generous bound, and none asserts a speed."""
 
+import fcntl
 import os
 import shutil
 from pathlib import Path
@@ -18,6 +19,8 @@ LONG_TTL = 10 * PATIENCE_S
 # Seconds. With the short grace, the package could repeat an interruption during a clean-up.
 SHORT_GRACE = 0.02
 CLEAN_UP = 0.2
+# The shell's grandchild locks the file `alive` for as long as it lives.
+SCRIPT = f"flock alive sh -c 'touch began; sleep {LONG_TTL}'; echo finished"
 
 needs_node = pytest.mark.skipif(not HAS_NODE, reason="Node isn't installed")
 
@@ -42,3 +45,12 @@ def repetitions(caplog):
 
 def succeeds(program):
     assert program.ended() == 0, "\n".join(program.said())
+
+
+def is_script_running(directory):
+    with (directory / "alive").open() as alive:
+        try:
+            fcntl.flock(alive, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False

@@ -15,11 +15,8 @@ from urllib.request import urlopen
 import pytest
 
 from ringfence import LockLostError
-from support import LONG_TTL, revoke, succeeds, until
+from support import LONG_TTL, SCRIPT, revoke, succeeds, until
 from testbed import PATIENCE_S, is_listening, reserve_port
-
-# The shell's grandchild locks the file for as long as it lives.
-SCRIPT = f"flock alive sh -c 'touch began; sleep {LONG_TTL}'; echo finished"
 
 
 def receive():

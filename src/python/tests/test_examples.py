@@ -29,7 +29,7 @@ SHORT = {
     "view": "rate",
     "transfer": "moved",
     "limited": "gave up",
-    "decorated": "held by",
+    "decorated": "fencing token",
 }
 PYTHON_SERVICES = {
     "web": "gunicorn --preload --workers 2 --timeout 0 --bind unix:web.sock web:application",

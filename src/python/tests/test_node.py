@@ -11,11 +11,9 @@ def test_node(start):
 
 
 @needs_node
-@pytest.mark.parametrize(
-    "file", ["campaign.test.mjs", "coordination.test.mjs", "kit.test.mjs", "view.test.mjs"]
-)
+@pytest.mark.parametrize("file", ["campaign", "coordination", "enclosing", "kit", "view"])
 def test_node_with_the_kit(start, file):
-    succeeds(start("node", "--test", NODE_APPLICATION / file))
+    succeeds(start("node", "--test", NODE_APPLICATION / f"{file}.test.mjs"))
 
 
 @needs_node

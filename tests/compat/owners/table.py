@@ -93,7 +93,7 @@ EXAMPLES = [
 
     python("python.md:lock.py", STOPS, COMMAND, "lock.kv.put"),
     python("python.md:leader.py", STOPS, COMMAND, "term.sleep"),
-    python("python.md:decorated.py", STOPS, COMMAND, "print("),
+    python("python.md:decorated.py", STOPS, COMMAND, "client.kv.put"),
     python("python.md:transfer.py", STOPS, COMMAND, "locks.kv.put"),
     python("python.md:preferred.py", STOPS, COMMAND, "term.sleep"),
     python("python.md:importer.py", STOPS, COMMAND, "import_batch", database="postgres"),
@@ -124,9 +124,8 @@ EXAMPLES = [
     node("node.md:importer.mts", FENCES, DEAF_NODE, "term.fenced", database="postgres"),
     node("node.md:session.mts", STOPS,
          edits={"() => console.log(": "(lock) => steps.work(lock.signal, "}),
-    node("node.md:once.mts", FENCES,
-         edits={'"report/last", today': '"report/last", await steps.buildReport()',
-                "(lock) =>": "async (lock) =>"}),
+    node("node.md:once.mts", FENCES, DEAF_NODE, "client.kv.put"),
+    node("node.md:decorated.mts", FENCES, DEAF_NODE, "client.kv.put"),
     node("node.md:server.mts", FENCES, command="env PORT=server.sock node server.mjs",
          request=POST.format("--unix-socket server.sock http://localhost/report")),
     node("node.md:worker.mts", FENCES),
@@ -190,9 +189,6 @@ EXCUSES = {
     "It runs as a part of main.py": ["examples:python-grpc/hold.py"],
     "It gives up its lock after half a second, before a fault can matter": [
         "python.md:limited.py", "node.md:limited.mts",
-    ],
-    "It only prints. The page says that such a method doesn't learn of a loss": [
-        "node.md:decorated.mts",
     ],
     "It needs roles, and otherwise equals the other lines with `lock run`": [
         "run-it-next-week.md:--credentials web.token lock run",

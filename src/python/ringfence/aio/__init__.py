@@ -2,6 +2,7 @@
 
 from .._campaign import CampaignStatus
 from .._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
+from .._work import unfenced
 from ..errors import (
     CompactedError,
     ForkedError,
@@ -32,7 +33,7 @@ from ..txn import (
 )
 from ._client import Client, Election, Session
 from ._kv import Kv, Stream
-from ._locks import Lock, Locks, Term
+from ._locks import Lock, Locks, Term, current_lock
 from ._view import View
 
 __all__ = [
@@ -71,12 +72,14 @@ __all__ = [
     "WaitTimeoutError",
     "absent",
     "create_revision",
+    "current_lock",
     "delete",
     "exists",
     "get",
     "holds",
     "mod_revision",
     "put",
+    "unfenced",
     "value",
     "version",
 ]

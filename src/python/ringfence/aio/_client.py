@@ -18,7 +18,7 @@ from .._base import (
 )
 from .._campaign import Campaign, CampaignStatus
 from .._engine import prepare_close, process, run
-from .._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder, to_leader
+from .._types import Change, Data, Holder, Leader, Period, Seconds, to_change, to_holder, to_leader
 from ..errors import LockLostError
 from ._hold import Hold
 from ._kv import Kv, Stream
@@ -143,7 +143,10 @@ class Client(BaseClient):
 
     @property
     def kv(self) -> Kv:
-        """The keys. A write whose answer is lost raises `UnknownOutcomeError`."""
+        """The keys. In a lock's block, a write raises `LockLostError` unless the lock is held.
+
+        A write whose answer is lost raises `UnknownOutcomeError`.
+        """
         return Kv(self._target)
 
     def lock(
@@ -249,6 +252,8 @@ class Client(BaseClient):
         name: Data,
         job: Callable[[], object] | Callable[[Lock], object],
         *,
+        per: Period | None = None,
+        zone: str | None = None,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
@@ -261,12 +266,13 @@ class Client(BaseClient):
         """Runs `job` under the lock `name`. Returns False if that run has already succeeded.
 
         The job gets the lock if it requires an argument. If it fails, the next caller repeats it.
-        The cluster remembers a run for `keep`. By default, it remembers a job's first 1000 runs for
-        ever, and later ones for 7 days. With `skip_if_busy`, the call also returns False if another
-        caller runs the job now.
+        With `per`, the job runs once in each period of the time zone `zone`, by default the local
+        one. The cluster remembers a run for `keep`. By default that is for ever, or with `per` for
+        three periods and at least 7 days. With `skip_if_busy`, the call also returns False if
+        another caller runs the job now.
         """
         options = dict(name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner)
-        options |= dict(max_hold=max_hold, max_idle=max_idle)
+        options |= dict(max_hold=max_hold, max_idle=max_idle, per=per, zone=zone)
         lock = Lock("once", self._target, None, interrupt, skip_if_busy=skip_if_busy, **options)
         arguments = [lock] if takes_lock(job) else []
         try:

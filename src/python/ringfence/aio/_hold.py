@@ -7,6 +7,8 @@ from contextlib import ExitStack
 from typing import Any, Self
 
 from .._base import BaseHold
+from .._engine import process
+from .._work import unfenced
 from ..errors import LockLostError, SessionLostError
 from ._cancellation import Cancellation
 from ._loop import inbox, wait
@@ -23,6 +25,7 @@ class Hold(BaseHold):
     _task: asyncio.Task[Any] | None = None
     _cancellation: Cancellation | None = None
     _cancellations_before = 0
+    _has_commands = False
 
     async def _take(self) -> bool:
         taker = asyncio.current_task()
@@ -61,7 +64,8 @@ class Hold(BaseHold):
 
     def _run_callback(self) -> None:
         if isinstance(result := self._report_loss(), Awaitable):
-            task = asyncio.ensure_future(result)
+            with unfenced():
+                task = asyncio.ensure_future(result)
             _callbacks.add(task)
             task.add_done_callback(_callbacks.discard)
 
@@ -75,10 +79,31 @@ class Hold(BaseHold):
         if not self._is_handing_over():
             self._cancellation.insist(str(self._loss))
 
+    def _on_command(self) -> None:
+        # The event loop can't end a command that blocks it, as one of `subprocess.run` does.
+        if not self._has_commands:
+            self._has_commands = True
+            process().monitor("ended", {"on": self._target()}, self._kill_commands)
+
+    def _kill_commands(self, outcome: list[Any]) -> None:
+        if (work := self._work) and work.has_lost_commands():
+            work.commands.kill()
+
+    def _stop_from_outside(self) -> bool:
+        if self._task is None or self._task is self._caller():
+            return False
+        loop = self._task.get_loop()
+        if loop.is_running():
+            loop.call_soon_threadsafe(self._task.cancel)
+        return loop.is_running()
+
     def _check_not_cancelled(self) -> None:
         """Raises a cancellation that the block has swallowed."""
         if self._task and self._task.cancelling() > self._cancellations_before:
             raise asyncio.CancelledError
+
+    def _note_cancellation(self, task: asyncio.Task[Any] | None) -> None:
+        self._was_cancelled = task is not None and task.cancelling() > self._cancellations_before
 
     async def __aenter__(self) -> Self:
         if self._entered:
@@ -93,6 +118,8 @@ class Hold(BaseHold):
             self._task, self._cancellations_before = task, task.cancelling()
             if self._loss:
                 task.get_loop().call_soon(self._cancel)
+            if self._work and self._work.is_terminated:
+                task.cancel()
         return self
 
     async def __aexit__(
@@ -102,18 +129,22 @@ class Hold(BaseHold):
         if task:
             self._block.close()
         if self._pid != os.getpid():
+            self._end_block(error)
             return False
         ours = False
         if task and self._cancellation:
             self._cancellation.withdraw()
             if task.cancelling() <= self._cancellations_before:
                 ours = isinstance(error, asyncio.CancelledError)
+        self._note_cancellation(task)
+        self._end_block(error)
         loss = None
         try:
             await self._release()
         except (LockLostError, SessionLostError) as failure:
             loss = failure
-        self._was_cancelled = task is not None and task.cancelling() > self._cancellations_before
+        self._after_release(loss)
+        self._note_cancellation(task)
         if loss is None and not self._absorb(error):
             return False
         self._resume_exit(error, ours)

@@ -6,6 +6,7 @@ from typing import Self
 from .. import txn
 from .._base import BaseStream, T, Target
 from .._types import Data, Entry, PutResult, TxnResult, to_entry, to_txn_result
+from .._work import fences
 from ..txn import Comparison, Operation
 from ._loop import wait
 
@@ -39,11 +40,13 @@ class Kv:
     ) -> PutResult:
         """Writes a key. `bind` deletes it with the session; `sequential` appends a counter."""
         operation = txn.put(key, value, bind=bind, sequential=sequential)
-        return PutResult(**await wait("write", on=self._target(), **operation))
+        return PutResult(**await wait("write", on=self._target(), under=fences(), **operation))
 
     async def delete(self, key: Data | None = None, *, prefix: Data | None = None) -> int:
         """Deletes a key, or all keys with a prefix except claims. Returns their number."""
-        return int(await wait("write", on=self._target(), **txn.delete(key, prefix=prefix)))
+        return int(
+            await wait("write", on=self._target(), under=fences(), **txn.delete(key, prefix=prefix))
+        )
 
     async def txn(
         self,
@@ -53,7 +56,8 @@ class Kv:
         otherwise: Sequence[Operation] = (),
     ) -> TxnResult:
         """Does `then` if all comparisons hold, else `otherwise`, in one revision."""
-        fields = await wait("txn", on=self._target(), when=when, then=then, otherwise=otherwise)
+        parts = dict(when=when, then=then, otherwise=otherwise)
+        fields = await wait("txn", on=self._target(), under=fences(), **parts)
         return to_txn_result(fields)
 
 

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from .._base import BaseClaims, BaseLock, BaseLocks, BaseTerm, P, T, allowing_hand_over
 from .._types import Data, Database, Seconds
+from .._work import innermost
 from ..errors import LockLostError
 from ._fenced import fence_within, fenced
 from ._hold import Hold
@@ -59,7 +60,7 @@ class _Claims(BaseClaims, Hold):
     def __call__(
         self, function: Callable[P, Coroutine[Any, Any, T]]
     ) -> Callable[P, Coroutine[Any, Any, T]]:
-        """Decorates a function: each call takes a lock with these arguments."""
+        """Decorates a function: each call takes a lock, which `current_lock` returns."""
         from .._decorator import LockPerCall  # Its `inspect` is slow to import.
 
         if isinstance(function, staticmethod | classmethod):
@@ -90,3 +91,11 @@ class Term(BaseTerm, Lock):
     async def proclaim(self, value: Data) -> None:
         """Changes the value that observers see."""
         await wait("proclaim", on=self._target(), value=value)
+
+
+def current_lock() -> Lock | Locks:
+    """Returns the lock of the innermost block or decorated function around the caller.
+
+    Raises `RuntimeError` if there is none.
+    """
+    return cast(Lock | Locks, innermost(_Claims))
