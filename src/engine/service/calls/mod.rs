@@ -5,7 +5,6 @@ pub(crate) mod backups;
 pub(crate) mod callers;
 pub(crate) mod closing;
 pub(crate) mod fresh_clock;
-mod full_state;
 pub mod large;
 #[cfg(not(madsim))]
 mod logins;

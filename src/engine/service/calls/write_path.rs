@@ -7,7 +7,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures::{FutureExt as _, future::BoxFuture};
-use ringfence_core::{Command, Refusal, Reply, Request, RequestId};
+use ringfence_core::{Command, Refusal, Reply, Request, RequestId, Span};
 use tokio::time::sleep;
 
 use super::{nameless, service::Service, write_effect::Underway};
@@ -128,6 +128,21 @@ impl Service {
         self.note_opened(requests, &replies);
         self.audit().record_writes(principal, events, &replies);
         replies
+    }
+
+    /// Names the largest prefix in a sentence without its full stop, if the caller may read it.
+    pub async fn largest_prefix(&self) -> Option<String> {
+        let member = self.member();
+        let largest = member.largest_prefix.get(&member.replica).await?;
+        let name = String::from_utf8_lossy(&largest.prefix).into_owned();
+        let keys = if largest.keys == 1 { "1 key".to_owned() } else { format!("{} keys", largest.keys) };
+        let may_read = self.is_allowed(&authorization::Need::Read(Span::Prefix(largest.prefix.into())));
+        may_read.then(|| format!("The largest prefix is {name:?}, with {keys}"))
+    }
+
+    async fn explain_write(&self, error: WriteError) -> WriteError {
+        let WriteError::StateFull { limit, actual, .. } = error else { return error };
+        WriteError::StateFull { limit, actual, largest: Box::pin(self.largest_prefix()).await.map(Into::into) }
     }
 
     /// Whether to retry a write. True if the write was refused because the access rules changed,

@@ -3,7 +3,10 @@
 use std::time::UNIX_EPOCH;
 
 use ringfence_consensus::{Alarm, AlarmKind};
-use ringfence_proto::v1;
+use ringfence_proto::{problems, v1};
+use ringfence_replica::wall_ms;
+
+use crate::Service;
 
 pub(crate) fn message(alarm: Alarm) -> v1::Alarm {
     let since = alarm.since.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -23,4 +26,18 @@ pub fn has(status: &v1::MemberStatus, kind: AlarmKind) -> bool {
 /// Whether the member's state differs from the majority's or the leader's.
 pub fn differs(status: &v1::MemberStatus) -> bool {
     has(status, AlarmKind::Quarantined) || has(status, AlarmKind::Differs)
+}
+
+impl Service {
+    /// Adds the alarm that names the largest prefix to each member whose state is nearly full.
+    pub async fn add_state_alarms(&self, statuses: &mut [v1::MemberStatus]) {
+        if !statuses.iter().any(problems::is_nearly_full) {
+            return;
+        }
+        let Some(message) = self.largest_prefix().await else { return };
+        let alarm = v1::Alarm { kind: problems::STATE_FULL.to_owned(), message, since_wall_ms: wall_ms() };
+        for status in statuses.iter_mut().filter(|status| problems::is_nearly_full(status)) {
+            status.alarms.push(alarm.clone());
+        }
+    }
 }
