@@ -133,7 +133,11 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Can(args) => commands::access::can(context, args).await,
         Command::Backup(args) => commands::backup::run(context, args).await,
         Command::Zookeeper(command) => commands::zookeeper::run(context, command).await,
-        Command::Import(command) => commands::import::run(context, command).await,
+        Command::Import(command) => {
+            // An import from etcd writes through etcd's API, and so past the client's fence.
+            context.enclosing.require_held().await?;
+            commands::import::run(context, command).await
+        }
         Command::Bench(args) => commands::bench::run(context, args).await,
         Command::Extra(extra) => ringfence_extras_cli::run(context, extra).await,
         // These commands need no cluster, and were handled before the client was created.
