@@ -88,8 +88,8 @@ def test_a_period_names_the_run_and_limits_its_record(cluster, client, name, sta
             assert client.once(job, lambda: None, per=period, zone=zone)
     minutes = range((datetime.now(UTC) - before) // timedelta(minutes=1) + 2)
 
-    [listed] = cluster.ask("session", "list")
-    ttls = {one["session"]: timedelta(milliseconds=one["ttl_ms"]) for one in listed["sessions"]}
+    sessions = cluster.ask("session", "list")
+    ttls = {one["session"]: timedelta(milliseconds=one["ttl_ms"]) for one in sessions}
     for (job, zone, period), kept in cases.items():
         [mark] = client.kv.list(job, claims=False)
         names = [f"{job}/{suffix(before + timedelta(minutes=n), zone, period)}" for n in minutes]
