@@ -14,6 +14,7 @@ use ringfence_client::environment::logins::{directory, name};
 use serde_json::Value;
 
 use crate::output::failure::Failure;
+use crate::output::next_step::CLOSED_PORT;
 use crate::output::{duration, escape, wall_time};
 
 /// Commands warn this long before a token expires. For a short-lived token, they warn only in the
@@ -90,7 +91,8 @@ impl Login {
             if failure.reason == "UNIDENTIFIED" && self.password_file.is_some() {
                 return failure.next("check RINGFENCE_USER and RINGFENCE_PASSWORD_FILE, which override a saved login");
             }
-            if failure.reason != "FORBIDDEN" || has_certificate || self.password_file.is_some() {
+            let needs_login = failure.reason == "FORBIDDEN" && failure.next != CLOSED_PORT;
+            if !needs_login || has_certificate || self.password_file.is_some() {
                 return failure;
             }
             let members: Vec<String> = endpoints.iter().map(|endpoint| name(endpoint)).collect();

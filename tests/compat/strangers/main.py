@@ -50,6 +50,7 @@ def refuses_commands(network: Network, member: Member, options: str = "") -> Non
         code, said = command(network, f"{options} {words}")
         same(f"the exit code of `{words}`, which said {said!r}", code, 1)
         contains(words, said, "trusted_network")
+        same(f"whether {said!r} advises a login, which can't help", "ringfence login" in said, False)
     same("the keys, sessions and users", contents(), before)
     same("the exit code of the status", command(network, "cluster status")[0], 0)
     for path in ("/readyz", "/health", "/v1/overview"):

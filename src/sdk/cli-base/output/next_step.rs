@@ -5,6 +5,8 @@ use ringfence_client::Error;
 const VERSIONS: &str = "compare `ringfence --version` with the versions in `ringfence cluster status`";
 const SESSIONS: &str = "`ringfence session list` shows the live sessions";
 const ROLES: &str = "`ringfence whoami` shows your user and roles; an admin can grant more";
+/// No login helps at a port that refuses its caller while roles are off.
+pub(crate) const CLOSED_PORT: &str = "on the member's machine, add --credentials DATA_DIR/.machine-token";
 const OWNERS: &str = "`ringfence lock show NAME` shows its owners and waiters";
 
 /// Returns the hint for an error.
@@ -32,9 +34,7 @@ pub fn next_step(error: &Error) -> &'static str {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
         Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows the valid values",
-        Error::Refused { message, .. } if message.contains("may not use this port") => {
-            "on the member's machine, add --credentials DATA_DIR/.machine-token"
-        }
+        Error::Refused { message, .. } if message.contains("may not use this port") => CLOSED_PORT,
         Error::Refused { reason, message, .. } if reason == "INVALID_ARGUMENT" && is_forbidden_watch(message) => ROLES,
         Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
             "write the node with a ZooKeeper client, or use a key outside zk/"

@@ -8,8 +8,8 @@ use super::Principal;
 use crate::errors::{Result, ServiceError};
 
 const CHOICES: &str = "The operator can turn roles on (`ringfence access on --admin NAME`, with --credentials \
-                       DATA_DIR/.machine-token), require certificates (client_tls_ca), or trust every caller \
-                       (trusted_network = \"all\")";
+                       DATA_DIR/.machine-token), require certificates on a port with TLS (client_tls_ca), or trust \
+                       every caller (trusted_network = \"all\")";
 
 /// The callers that a port serves while roles are off. Every port serves the machine token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
