@@ -93,9 +93,10 @@ def test_a_period_names_the_run_and_limits_its_record(cluster, client, name, sta
     for (job, zone, period), kept in cases.items():
         [mark] = client.kv.list(job, claims=False)
         names = [f"{job}/{suffix(before + timedelta(minutes=n), zone, period)}" for n in minutes]
-        assert mark.key.decode() in names
+        run = mark.key.decode().removesuffix("~once")
+        assert run in names
         assert ttls[mark.session] == kept
-        assert not client.once(mark.key, pytest.fail)
+        assert not client.once(run, pytest.fail)
 
 
 @pytest.mark.parametrize(
