@@ -164,10 +164,9 @@ impl Issuer {
     /// The problem, worded to be printed after the name of the file or URL that the keys came from.
     /// The previous keys stay in use.
     pub fn set_keys(&self, contents: &[u8]) -> Result<(), String> {
-        let new = keys::parse(contents)?;
         let mut keys = self.keys.lock();
-        if keys.contents != contents {
-            keys.replace(contents.to_vec(), new);
+        if keys.generation == 0 || keys.contents != contents {
+            keys.replace(contents.to_vec(), keys::parse_published(contents)?);
         }
         Ok(())
     }

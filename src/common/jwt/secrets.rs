@@ -38,7 +38,7 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
 }
 
 fn from_jwk(fields: &Value) -> Result<Key, &'static str> {
-    match Key::from_jwk(fields) {
+    match Key::from_jwk(fields).ok().flatten() {
         Some(key) if key.fits(Algorithm::HS256) => Ok(key),
         Some(key) if key.key.family() != AlgorithmFamily::Hmac => Err(PUBLIC),
         _ => Err("has JSON that is not an `oct` key for HS256 signatures"),
