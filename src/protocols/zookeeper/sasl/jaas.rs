@@ -1,6 +1,11 @@
-//! Reads SASL users from the JAAS file of a ZooKeeper server.
+//! Reads SASL users from the JAAS file of a ZooKeeper server, by the grammar of Java's
+//! `sun.security.provider.ConfigFile`. It refuses each file that Java refuses, because a line that
+//! is skipped or read in another way could let the wrong user in.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 const EXAMPLE: &str = r#"Server { DigestLoginModule required user_alice="password"; };"#;
 
@@ -18,12 +23,6 @@ impl fmt::Debug for SaslUsers {
     }
 }
 
-#[derive(PartialEq)]
-enum Token {
-    Word(String),
-    Sign(char),
-}
-
 impl SaslUsers {
     /// Parses the options `user_NAME="PASSWORD"` of the section `Server`.
     ///
@@ -31,27 +30,21 @@ impl SaslUsers {
     /// Returns a phrase that describes the problem, for the caller to append to the file's name.
     /// The phrase never quotes a password.
     pub fn from_jaas(file: &str, text: &str) -> Result<Self, String> {
-        let tokens = tokens(text).ok_or("has a quote or a comment that doesn't end")?;
-        let start = [Token::Word("Server".to_owned()), Token::Sign('{')];
-        let section = tokens.windows(2).position(|pair| pair == start).map_or(&[][..], |at| &tokens[at..]);
-        let section = section.split(|token| *token == Token::Sign('}')).next().unwrap_or_default();
-        let mut passwords = BTreeMap::new();
-        for (at, token) in section.iter().enumerate() {
-            let Token::Word(option) = token else { continue };
-            let (Some(user), [Token::Sign('='), rest @ ..]) = (option.strip_prefix("user_"), &section[at + 1..]) else {
-                continue;
-            };
-            match rest {
-                // Java would replace `${…}` with a system property, but this parser doesn't. The
-                // literal placeholder isn't secret, so it can't serve as a password.
-                [Token::Word(password), ..] if password.contains("${") => {
-                    return Err(format!("has a ${{…}} in the password of {user:?}; write the password itself"));
-                }
-                [Token::Word(password), ..] if !password.is_empty() => {
-                    passwords.insert(user.to_owned(), password.clone());
-                }
-                _ => return Err(format!("has no password for {user:?}")),
+        let mut parser = Parser { text, rest: text };
+        let (mut sections, mut passwords) = (BTreeSet::new(), BTreeMap::<String, String>::new());
+        while !parser.is_at_end()? {
+            let name = parser.word("a section's name")?;
+            let options = parser.section()?;
+            if name == "Server" {
+                let users = options.into_iter().filter_map(|(key, it)| Some((key.strip_prefix("user_")?.into(), it)));
+                passwords.extend(users);
             }
+            if let Some(name) = sections.replace(name) {
+                return Err(format!("has two sections {name:?}"));
+            }
+        }
+        for (user, password) in &passwords {
+            check_password(user, password)?;
         }
         if passwords.is_empty() {
             return Err(format!("has no users in a section Server; it must look like {EXAMPLE}"));
@@ -69,40 +62,129 @@ impl SaslUsers {
     }
 }
 
-fn tokens(mut text: &str) -> Option<Vec<Token>> {
-    let is_sign = |char| matches!(char, '{' | '}' | ';' | '=');
-    let mut tokens = Vec::new();
-    loop {
-        text = text.trim_start();
-        let Some(first) = text.chars().next() else { return Some(tokens) };
-        text = if text.starts_with("//") {
-            text.split_once('\n').map_or("", |(_, rest)| rest)
-        } else if let Some(comment) = text.strip_prefix("/*") {
-            comment.split_once("*/")?.1
-        } else if is_sign(first) {
-            tokens.push(Token::Sign(first));
-            &text[1..]
-        } else if matches!(first, '"' | '\'') {
-            let (word, rest) = quoted(&text[1..], first)?;
-            tokens.push(Token::Word(word));
-            rest
-        } else {
-            let end = text.find(|char: char| char.is_whitespace() || is_sign(char)).unwrap_or(text.len());
-            tokens.push(Token::Word(text[..end].to_owned()));
-            &text[end..]
-        };
+fn check_password(user: &str, password: &str) -> Result<(), String> {
+    match password {
+        "" => Err(format!("has no password for {user:?}")),
+        // Java would replace `${…}` with a system property, but this parser doesn't. The literal
+        // placeholder isn't secret, so it can't serve as a password.
+        _ if password.contains("${") => {
+            Err(format!("has a ${{…}} in the password of {user:?}; write the password itself"))
+        }
+        _ => Ok(()),
     }
 }
 
-/// Reads a quoted value up to its closing quote, and returns the value and the remaining text. A
-/// backslash escapes the next character.
-pub(super) fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut value, mut chars) = (String::new(), text.chars());
-    loop {
-        match chars.next()? {
-            '\\' => value.push(chars.next()?),
-            char if char == quote => return Some((value, chars.as_str())),
-            char => value.push(char),
+struct Parser<'a> {
+    text: &'a str,
+    rest: &'a str,
+}
+
+impl Parser<'_> {
+    /// Reads `{ MODULE FLAG KEY=VALUE …; … };`, and returns the options of all its modules.
+    fn section(&mut self) -> Result<Vec<(String, String)>, String> {
+        let mut options = Vec::new();
+        self.expect('{')?;
+        while !self.take('}')? {
+            self.word("a login module or `}`")?;
+            const FLAG: &str = "`required`, `requisite`, `sufficient` or `optional`";
+            if !["required", "requisite", "sufficient", "optional"].contains(&&*self.word(FLAG)?.to_lowercase()) {
+                return Err(self.problem(&format!("needs {FLAG} after the module")));
+            }
+            while !self.take(';')? {
+                let key = self.word("an option's name or `;`")?;
+                self.expect('=')?;
+                options.push((key, self.word("a value in double quotes")?));
+            }
+        }
+        self.expect(';').map(|()| options)
+    }
+
+    /// Skips blanks and comments. To Java, a single slash begins a comment too.
+    fn is_at_end(&mut self) -> Result<bool, String> {
+        loop {
+            self.rest = self.rest.trim_start_matches(|char| char <= ' ');
+            self.rest = if let Some(comment) = self.rest.strip_prefix("/*") {
+                comment.split_once("*/").ok_or_else(|| self.problem("has a comment that doesn't end"))?.1
+            } else if self.rest.starts_with('/') {
+                self.rest.trim_start_matches(|char| !matches!(char, '\n' | '\r'))
+            } else {
+                return Ok(self.rest.is_empty());
+            };
         }
     }
+
+    /// Takes this sign if it comes next.
+    fn take(&mut self, sign: char) -> Result<bool, String> {
+        self.is_at_end()?;
+        Ok(self.rest.strip_prefix(sign).map(|rest| self.rest = rest).is_some())
+    }
+
+    fn expect(&mut self, sign: char) -> Result<(), String> {
+        if self.take(sign)? { Ok(()) } else { Err(self.unexpected(&format!("`{sign}`"))) }
+    }
+
+    /// Reads a bare word, or a text in double quotes.
+    fn word(&mut self, expected: &str) -> Result<String, String> {
+        if self.take('"')? {
+            return self.quoted().ok_or_else(|| self.problem("has a quote that doesn't end"));
+        }
+        let may_begin = |char: char| char.is_ascii_alphabetic() || matches!(char, '$' | '_' | '*' | '\u{a0}'..);
+        if !self.rest.starts_with(may_begin) {
+            return Err(self.unexpected(expected));
+        }
+        let end = self.rest.find(|char| !may_begin(char) && !matches!(char, '0'..='9' | '.' | '-'));
+        let word;
+        (word, self.rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        Ok(word.to_owned())
+    }
+
+    /// Reads up to the closing quote, with the escapes of Java's `StreamTokenizer`.
+    fn quoted(&mut self) -> Option<String> {
+        let (mut value, mut chars) = (String::new(), self.rest.chars());
+        loop {
+            value.push(match chars.next()? {
+                '"' => break,
+                '\n' | '\r' => return None,
+                '\\' => unescaped(&mut chars)?,
+                char => char,
+            });
+        }
+        self.rest = chars.as_str();
+        Some(value)
+    }
+
+    fn unexpected(&self, expected: &str) -> String {
+        match self.rest.starts_with('#') {
+            true => self.problem("has a `#`, but comments in JAAS begin with `//`,"),
+            false => self.problem(&format!("needs {expected}")),
+        }
+    }
+
+    fn problem(&self, what: &str) -> String {
+        let line = self.text[..self.text.len() - self.rest.len()].matches('\n').count() + 1;
+        format!("{what} in line {line}")
+    }
+}
+
+/// Reads the rest of an escape after its backslash.
+fn unescaped(chars: &mut std::str::Chars<'_>) -> Option<char> {
+    Some(match chars.next()? {
+        first @ '0'..='7' => {
+            let mut code = first.to_digit(8)?;
+            for _ in 0..if first <= '3' { 2 } else { 1 } {
+                let Some(digit) = chars.clone().next().and_then(|next| next.to_digit(8)) else { break };
+                chars.next();
+                code = code * 8 + digit;
+            }
+            char::from_u32(code)?
+        }
+        'a' => '\x07',
+        'b' => '\x08',
+        'f' => '\x0c',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'v' => '\x0b',
+        other => other,
+    })
 }

@@ -13,7 +13,6 @@ use std::{collections::BTreeMap, fmt};
 use md5::{Digest as _, Md5};
 
 pub use self::jaas::SaslUsers;
-use self::jaas::quoted;
 use crate::refusals::Limit;
 
 const REALM: &str = "zk-sasl-md5";
@@ -125,7 +124,7 @@ fn directives(mut text: &str) -> Option<BTreeMap<String, String>> {
         }
         let (name, rest) = text.split_once('=')?;
         let (value, rest) = match rest.trim_start().strip_prefix('"') {
-            Some(rest) => quoted(rest, '"')?,
+            Some(rest) => quoted(rest)?,
             None => {
                 let (value, rest) = rest.split_once(',').unwrap_or((rest, ""));
                 (value.trim().to_owned(), rest)
@@ -135,5 +134,18 @@ fn directives(mut text: &str) -> Option<BTreeMap<String, String>> {
             return None;
         }
         text = rest;
+    }
+}
+
+/// Reads a quoted value up to its closing quote, and returns the value and the remaining text. A
+/// backslash escapes the next character.
+fn quoted(text: &str) -> Option<(String, &str)> {
+    let (mut value, mut chars) = (String::new(), text.chars());
+    loop {
+        match chars.next()? {
+            '\\' => value.push(chars.next()?),
+            '"' => return Some((value, chars.as_str())),
+            char => value.push(char),
+        }
     }
 }

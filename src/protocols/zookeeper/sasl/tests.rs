@@ -45,15 +45,43 @@ fn only_the_server_section_of_a_jaas_file_counts() {
         Server{ // user_old="2"
             org.apache.zookeeper.server.auth.DigestLoginModule required /* user_gone="3" */
             user_kafka = "a \"b\" // };"
-            user_super_duper='5';
+            user_super_duper="5";
         };
         Client { Module required user_client="6"; };"#;
     let users = SaslUsers::from_jaas("jaas.conf", text).unwrap();
     assert_eq!((users.password("kafka"), users.password("super_duper")), (Some("a \"b\" // };"), Some("5")));
     assert!(!["peer", "old", "gone", "client"].iter().any(|user| users.has(user)));
     assert!(!format!("{users:?}").contains('5'));
-    for wrong in ["", "Server { user_a=\"hunter2 };", "Server { user_a=\"\"; };", "Server { user_a=\"${hunter2}\"; };"]
-    {
-        assert!(!SaslUsers::from_jaas("jaas.conf", wrong).unwrap_err().contains("hunter2"));
+}
+
+#[test]
+fn escapes_mean_what_they_mean_to_java() {
+    let users = users(
+        r#"user_a="\t\101\4010\8\q\\\18" "user_b@c"=x.1-y user_d=first user_d=last / user_e=f
+        "#,
+    );
+    let passwords = ["a", "b@c", "d", "e"].map(|user| users.password(user));
+    assert_eq!(passwords, [Some("\tA 108q\\\x018"), Some("x.1-y"), Some("last"), None]);
+}
+
+#[test]
+fn a_wrong_file_is_refused_with_its_cause_and_without_a_password() {
+    let server = |options: &str| format!("Server {{\n Module required\n{options}");
+    for (text, cause) in [
+        (String::new(), "has no users"),
+        (server("# user_a=\"hunter2\"\n user_b=b; };"), "comments in JAAS begin with `//`, in line 3"),
+        (server("user_a=\"hunter2\n\"; };"), "a quote that doesn't end in line 3"),
+        (server("user_a='hunter2'; };"), "double quotes in line 3"),
+        (server("user_a=2hunter2; };"), "double quotes in line 3"),
+        (server("user_a=\"\"; };"), "no password for \"a\""),
+        (server("user_a=\"${hunter2}\"; };"), "write the password itself"),
+        (server("user_a=hunter2\n};"), "or `;` in line 4"),
+        (server("user_a=hunter2; user_b=hunter2; };"), "`optional` in line 3"),
+        (server("user_a=hunter2; }"), "needs `;`"),
+        (server("user_a=hunter2; }; /* "), "a comment that doesn't end"),
+        (server("user_a=hunter2; };").repeat(2), "two sections \"Server\""),
+    ] {
+        let why = SaslUsers::from_jaas("jaas.conf", &text).unwrap_err();
+        assert!(why.contains(cause) && !why.contains("hunter2"), "{text}: {why}");
     }
 }
