@@ -7,6 +7,7 @@
 //!
 //! Call [`finish`] before the process exits.
 
+pub mod escape;
 mod queue;
 
 use std::{

@@ -67,6 +67,7 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     let lines = fmt::layer().with_writer(|| ringfence_console::Log);
     let lines = match settings.log_format {
         LogFormat::Text => lines
+            .fmt_fields(ringfence_console::escape::Fields)
             .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
             .with_target(false)
             .map_event_format(WithoutEchoes)

@@ -323,6 +323,6 @@ fn report_lines(report: &Report) -> String {
 }
 
 fn failed(message: &str) -> ExitCode {
-    eprintln!("ringfenced: {message}");
+    eprintln!("ringfenced: {}", ringfence_console::escape::lines(message));
     ExitCode::from(CANNOT_START)
 }

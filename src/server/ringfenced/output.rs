@@ -2,7 +2,7 @@
 
 use std::{io::Write, process::ExitCode};
 
-use ringfence_console::{STDERR, STDOUT};
+use ringfence_console::{STDERR, STDOUT, escape};
 use ringfence_server::config::ConfigError;
 
 use crate::exit::WRONG_CONFIGURATION;
@@ -16,17 +16,17 @@ pub fn wrong_configuration(error: &ConfigError) -> ExitCode {
 
 /// Prints a line to standard error, whatever the log level. Never waits for the reader.
 pub fn complain(line: &str) {
-    STDERR.push(format!("{line}\n"));
+    STDERR.push(escape::lines(line) + "\n");
 }
 
 /// Prints a line of the running server to standard output. Never waits for the reader.
 pub fn inform(line: &str) {
-    STDOUT.push(format!("{line}\n"));
+    STDOUT.push(escape::lines(line) + "\n");
 }
 
 /// Prints a line of a command's result to standard output, and waits for the reader. Ignores write
 /// errors, so that a closed pipe doesn't end the program.
 pub fn say(line: &str) {
     let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    let _ = writeln!(out, "{}", escape::lines(line)).and_then(|()| out.flush());
 }

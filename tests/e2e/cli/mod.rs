@@ -17,4 +17,5 @@ mod periods;
 mod renewal;
 mod single_writes;
 mod stopping;
+mod terminals;
 mod top;

@@ -10,6 +10,6 @@ pub fn start(is_json: bool) {
     // This fails only if there is a subscriber already.
     let _ = match is_json {
         true => log.json().flatten_event(true).finish().with(own).try_init(),
-        false => log.finish().with(own).try_init(),
+        false => log.fmt_fields(ringfence_console::escape::Fields).finish().with(own).try_init(),
     };
 }

@@ -1,4 +1,7 @@
 //! Prints results: aligned tables for people, or one JSON object per line for programs.
+//!
+//! All output passes [`Output`], which escapes what a terminal would obey. Only [`Output::bytes`]
+//! writes unchanged bytes, and only to a file or a pipe.
 
 pub mod exit;
 pub mod failure;
@@ -14,6 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use ringfence_console::escape as terminal;
 use serde_json::{Map, Value};
 use tabwriter::TabWriter;
 
@@ -41,15 +45,35 @@ impl Output {
         self.line(&object.to_line())
     }
 
-    /// Prints one line as it is.
+    /// Prints a text, and ends its last line.
     pub fn line(self, line: &str) -> Result<(), Failure> {
-        self.bytes(format!("{line}\n").as_bytes())
+        write(self.escaped(line).as_bytes())
     }
 
-    /// Prints bytes as they are.
+    fn escaped(self, text: &str) -> String {
+        let escaped = if self.json { terminal::json(text) } else { terminal::lines(text) };
+        escaped + "\n"
+    }
+
+    /// Prints bytes as they are, unless standard output is a terminal.
     pub fn bytes(self, bytes: &[u8]) -> Result<(), Failure> {
-        let mut out = std::io::stdout().lock();
-        out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
+        if !std::io::stdout().is_terminal() {
+            return write(bytes);
+        }
+        let chunks = bytes.utf8_chunks().map(|chunk| terminal::lines(chunk.valid()) + &escape(chunk.invalid()));
+        write(chunks.collect::<String>().as_bytes())
+    }
+
+    /// Replaces all that the terminal shows by this text, and cuts what doesn't fit.
+    pub fn screen(self, text: &str) -> Result<(), Failure> {
+        /// Clears the screen, and makes the terminal cut long lines.
+        const BEGIN: &str = "\x1b[H\x1b[J\x1b[?7l";
+        /// Moves to the next line and clears it. Unlike a newline, it never scrolls the first rows
+        /// away. A cut line shows its last character at the edge, so that is a space.
+        const NEXT_LINE: &str = " \x1b[E\x1b[K";
+        /// Wraps lines again, and moves up to make room for the final newline.
+        const END: &str = "\x1b[?7h\x1b[A\n";
+        write(format!("{BEGIN}{}{END}", self.escaped(text).replace('\n', NEXT_LINE)).as_bytes())
     }
 
     /// Prints the object with `--json`, and otherwise the line.
@@ -60,7 +84,7 @@ impl Output {
     /// Like [`Output::either`], but never waits for the reader. A service must start even if its
     /// log collector hangs.
     pub fn announce(self, object: impl FnOnce() -> Object, line: impl FnOnce() -> String) {
-        ringfence_console::STDOUT.push(if self.json { object().to_line() } else { line() } + "\n");
+        ringfence_console::STDOUT.push(self.escaped(&if self.json { object().to_line() } else { line() }));
     }
 
     /// Prints rows as objects with `--json`, and otherwise as an aligned table. If the table has no
@@ -80,7 +104,7 @@ impl Output {
             note(empty);
             return Ok(());
         }
-        self.bytes(aligned(table.header, rows.iter().map(table.row)).as_bytes())
+        write(aligned(table.header, rows.iter().map(table.row)).as_bytes())
     }
 
     /// Prints a failure on standard error: as an object with `--json`, and otherwise as a message
@@ -94,9 +118,9 @@ impl Output {
                 .field("exit_code", failure.code)
                 .to_line()
         } else {
-            format!("ringfence: {}\n  next: {}", failure.message, failure.next)
+            format!("ringfence: {}\n  next: {}", terminal::line(&failure.message), failure.next)
         };
-        note(&text);
+        stderr::write(self.escaped(&text));
     }
 
     /// Prints a progress message on standard error, unless `--json` is set or standard error isn't
@@ -111,7 +135,7 @@ impl Output {
     /// with `--json`.
     pub fn warn(self, message: &str) {
         if !self.json {
-            note(&format!("ringfence: {message}"));
+            note(&format!("ringfence: {}", terminal::line(message)));
         }
     }
 
@@ -120,7 +144,7 @@ impl Output {
     pub fn progress_line(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
             // Return to the start of the line, and clear it.
-            stderr::write(format!("\r\x1b[K{message}"));
+            stderr::write(format!("\r\x1b[K{}", terminal::line(message)));
         }
     }
 }
@@ -154,15 +178,20 @@ pub struct Table<'a, T> {
 }
 
 fn note(message: &str) {
-    stderr::write(format!("{message}\n"));
+    stderr::write(terminal::lines(message) + "\n");
+}
+
+fn write(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
 }
 
 /// Formats rows as aligned columns, two spaces apart. The header comes first, unless `header` is
-/// empty. Cells must not contain tabs or newlines, so pass untrusted text through [`escape`].
+/// empty. Each cell stays in its line and column.
 pub fn aligned(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = (!header.is_empty()).then(|| header.join("\t"));
-    let text =
-        header.into_iter().chain(rows.map(|row| row.join("\t"))).fold(String::new(), |text, line| text + &line + "\n");
+    let rows = rows.map(|row| Vec::from_iter(row.iter().map(|cell| terminal::line(cell))).join("\t"));
+    let text = header.into_iter().chain(rows).fold(String::new(), |text, line| text + &line + "\n");
     let mut writer = TabWriter::new(Vec::new()).padding(2).minwidth(0);
     let written = writer.write_all(text.as_bytes()).and_then(|()| writer.flush());
     let aligned = match (written, writer.into_inner()) {
@@ -270,8 +299,8 @@ pub fn size(bytes: u64) -> String {
     format!("{value:.1}TiB")
 }
 
-/// Escapes bytes for a terminal. Control characters, backslashes and invalid UTF-8 become the
-/// escape sequences that `kv txn` accepts inside quotes.
+/// Writes a name or a value so that it can be read back. Control characters, backslashes and
+/// invalid UTF-8 become the escape sequences that `kv txn` accepts inside quotes.
 pub fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

@@ -59,8 +59,7 @@ async fn leader(context: &Context, name: &str, read: ReadArgs) -> Done {
         return Err(Failure::no("NO_LEADER_NOW", format!("`{}` has no leader now", escape(name.as_bytes())))
             .next("`ringfence elect observe NAME` reports the next leader"));
     };
-    context.output.bytes(&claim.value)?;
-    context.output.line("")?;
+    context.output.line(&escape(&claim.value))?;
     Ok(exit::DONE)
 }
 

@@ -10,13 +10,6 @@ use crate::context::{Context, Done};
 use crate::output::{Object, aligned, escape, failure::Failure, size};
 
 const REFRESH: Duration = Duration::from_secs(2);
-/// Clears the screen, and makes the terminal cut long lines.
-const BEGIN: &str = "\x1b[H\x1b[J\x1b[?7l";
-/// Moves to the next line and clears it. Unlike a newline, it never scrolls the first rows away. A
-/// cut line shows its last character at the edge, so that is a space.
-const NEXT_LINE: &str = " \x1b[E\x1b[K";
-/// Wraps lines again, and moves up to make room for the final newline.
-const END: &str = "\x1b[?7h\x1b[A";
 /// The table shows at most this many of a caller's calls, and as many prefixes.
 const DETAILS_MAX: usize = 2;
 /// After the busiest call or prefix, the table shows only those with at least this share.
@@ -39,7 +32,7 @@ pub async fn run(context: &Context, args: &TopArgs) -> Done {
     }
     let mut screen = text(&top);
     loop {
-        context.output.line(&format!("{BEGIN}{}{NEXT_LINE}{END}", screen.replace('\n', NEXT_LINE)))?;
+        context.output.screen(&screen)?;
         tokio::time::sleep(REFRESH).await;
         screen = match cluster.top(order, args.limit).await {
             Ok(top) => text(&top),
