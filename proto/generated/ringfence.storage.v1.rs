@@ -587,6 +587,9 @@ pub struct OpenSession {
     pub password: ::prost::bytes::Bytes,
     #[prost(fixed64, tag = "7")]
     pub connection: u64,
+    /// Level 7.
+    #[prost(enumeration = "Opener", tag = "8")]
+    pub opener: i32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1245,7 +1248,7 @@ pub struct AclIdentity {
     /// The leading bits of a network's address.
     #[prost(uint32, optional, tag = "5")]
     pub bits: ::core::option::Option<u32>,
-    #[prost(oneof = "acl_identity::Kind", tags = "1, 2, 3, 4, 6")]
+    #[prost(oneof = "acl_identity::Kind", tags = "1, 2, 3, 4, 6, 7")]
     pub kind: ::core::option::Option<acl_identity::Kind>,
 }
 /// Nested message and enum types in `AclIdentity`.
@@ -1264,6 +1267,9 @@ pub mod acl_identity {
         /// From level 4 on, and only as a caller's identity.
         #[prost(message, tag = "6")]
         Superuser(super::Blank),
+        /// From level 7 on, and only as a caller's identity.
+        #[prost(message, tag = "7")]
+        SaslSuper(super::Blank),
     }
 }
 /// A node without one is persistent.
@@ -1763,7 +1769,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1814,7 +1820,18 @@ pub mod state_record {
         /// Level 7. Backups have only the TTL, in their header.
         #[prost(message, tag = "18")]
         Holders(super::StateHolders),
+        /// Level 7. Backups don't have it.
+        #[prost(message, tag = "19")]
+        Opener(super::StateOpener),
     }
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateOpener {
+    #[prost(uint64, tag = "1")]
+    pub session: u64,
+    #[prost(enumeration = "Opener", tag = "2")]
+    pub opener: i32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2012,6 +2029,37 @@ pub struct StateEnd {
 pub struct StateTrailer {
     #[prost(uint64, tag = "1")]
     pub records: u64,
+}
+/// The owner of a session without a principal.
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Opener {
+    None = 0,
+    Anonymous = 1,
+    Machine = 2,
+}
+impl Opener {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "OPENER_NONE",
+            Self::Anonymous => "OPENER_ANONYMOUS",
+            Self::Machine => "OPENER_MACHINE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OPENER_NONE" => Some(Self::None),
+            "OPENER_ANONYMOUS" => Some(Self::Anonymous),
+            "OPENER_MACHINE" => Some(Self::Machine),
+            _ => None,
+        }
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -715,6 +715,25 @@ pub struct CallerRecords {
     pub requests: u64,
     #[prost(uint64, tag = "4")]
     pub missed_requests_max: u64,
+    /// Absent before version 0.10.0.
+    #[prost(message, optional, tag = "5")]
+    pub old_passwords: ::core::option::Option<PasswordUses>,
+}
+/// When a member last saw a request or a login with each user's old password.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PasswordUses {
+    #[prost(message, repeated, tag = "1")]
+    pub uses: ::prost::alloc::vec::Vec<PasswordUse>,
+    /// The member knows of no earlier use.
+    #[prost(uint64, tag = "2")]
+    pub since_wall_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PasswordUse {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub wall_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallerRecord {
@@ -745,6 +764,9 @@ pub struct HoldSearch {
     /// The keys that the caller may read, which selects among ZooKeeper's nodes.
     #[prost(message, repeated, tag = "4")]
     pub readable: ::prost::alloc::vec::Vec<NameRange>,
+    /// Further keys whose nodes the caller may see, unless an ACL has hidden their names.
+    #[prost(message, repeated, tag = "5")]
+    pub listed: ::prost::alloc::vec::Vec<NameRange>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NameRange {

@@ -1484,6 +1484,10 @@ pub struct RecordedHold {
     /// How the work ended, if the holder said so.
     #[prost(message, optional, tag = "18")]
     pub outcome: ::core::option::Option<JobOutcome>,
+    /// The hold is a ZooKeeper node, and the ACLs above it let anyone list it. Only a caller who may
+    /// read all keys sees other nodes.
+    #[prost(bool, tag = "19")]
+    pub is_public_node: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LockKeysRequest {
@@ -1901,6 +1905,10 @@ pub struct AccessShowResponse {
     pub users: ::prost::alloc::vec::Vec<AccessUser>,
     #[prost(message, repeated, tag = "5")]
     pub roles: ::prost::alloc::vec::Vec<AccessRole>,
+    /// The members know all uses of old passwords from this time on, in milliseconds since 1970. 0 if
+    /// a member didn't report its uses, or if no user has an old password.
+    #[prost(uint64, tag = "6")]
+    pub uses_since_wall_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessUser {
@@ -1915,6 +1923,9 @@ pub struct AccessUser {
     /// The user's former password still counts: see AccessPutUserRequest.keep_old_password.
     #[prost(bool, tag = "4")]
     pub has_old_password: bool,
+    /// The last known login or request with that password, in milliseconds since 1970; 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub old_password_used_wall_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessRole {
@@ -1940,7 +1951,8 @@ pub struct AccessRule {
 pub struct AccessPutUserRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The new password. If absent, the password stays as it is.
+    /// The new password. If absent, the password stays as it is. If the user has this password
+    /// already, its tokens stay valid.
     #[prost(string, optional, tag = "2")]
     pub password: ::core::option::Option<::prost::alloc::string::String>,
     /// Removes the password.

@@ -6,6 +6,9 @@
 #[cfg(not(madsim))]
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
+/// The metadata by which `ringfence import` says that it grants a lease for another client.
+pub const IMPORTING: &str = "ringfence-importing";
+
 /// Includes a file that `scripts/protobuf` wrote, for the real network or the simulated one.
 macro_rules! generated {
     ($file:literal) => {

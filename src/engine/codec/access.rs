@@ -1,7 +1,7 @@
 //! Encodes and decodes users, roles and rules.
 
 use ringfence_core::{
-    Caller,
+    Caller, Opener,
     access::{AccessChange, Revoked, Rights, Role, Rule, User},
 };
 use ringfence_proto::storage as pb;
@@ -89,4 +89,21 @@ pub(super) fn role_from(message: pb::Role) -> Result<Role, DecodeError> {
         Ok(Rule { span: span_from(span)?, rights: Rights { read, write, lock, admin } })
     };
     Ok(Role { name: message.name, rules: all(message.rules, rule)? })
+}
+
+pub(super) fn opener_to(opener: Option<Opener>) -> i32 {
+    let opener = match opener {
+        None => pb::Opener::None,
+        Some(Opener::Anonymous) => pb::Opener::Anonymous,
+        Some(Opener::Machine) => pb::Opener::Machine,
+    };
+    opener.into()
+}
+
+pub(super) fn opener_from(opener: i32) -> Result<Option<Opener>, DecodeError> {
+    Ok(match pb::Opener::try_from(opener).map_err(|_| DecodeError::Missing("opener of a session"))? {
+        pb::Opener::None => None,
+        pb::Opener::Anonymous => Some(Opener::Anonymous),
+        pb::Opener::Machine => Some(Opener::Machine),
+    })
 }

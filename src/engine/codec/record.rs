@@ -54,6 +54,9 @@ pub fn record_to(record: Record) -> pb::StateRecord {
             password: session.password,
             connection: session.connection,
         }),
+        Record::Opener(id, opener) => {
+            Message::Opener(pb::StateOpener { session: id.0, opener: access::opener_to(Some(opener)) })
+        }
         Record::Remembered(remembered) => Message::Remembered(pb::StateRemembered {
             session: remembered.session.0,
             sequence: remembered.sequence,
@@ -137,6 +140,9 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
             password: own(&session.password),
             connection: session.connection,
         }),
+        Message::Opener(pb::StateOpener { session, opener }) => {
+            Record::Opener(SessionId(session), access::opener_from(opener)?.ok_or(DecodeError::Missing("opener"))?)
+        }
         Message::Remembered(remembered) => Record::Remembered(Remembered {
             session: SessionId(remembered.session),
             sequence: remembered.sequence,

@@ -101,6 +101,7 @@ fn identity_to(identity: &Identity) -> pb::AclIdentity {
     let (kind, bits) = match identity {
         Identity::Anyone => (Kind::Anyone(pb::Blank {}), None),
         Identity::Superuser => (Kind::Superuser(pb::Blank {}), None),
+        Identity::SaslSuper => (Kind::SaslSuper(pb::Blank {}), None),
         Identity::Named(name) => (Kind::Named(name.clone()), None),
         Identity::Network(IpAddr::V4(address), bits) => (Kind::Ipv4(address.to_bits()), *bits),
         Identity::Network(IpAddr::V6(address), bits) => (Kind::Ipv6(Bytes::copy_from_slice(&address.octets())), *bits),
@@ -114,6 +115,7 @@ fn identity_from(message: pb::AclIdentity) -> Result<Identity, DecodeError> {
     Ok(match message.kind.ok_or(DecodeError::Missing("identity"))? {
         Kind::Anyone(_) => Identity::Anyone,
         Kind::Superuser(_) => Identity::Superuser,
+        Kind::SaslSuper(_) => Identity::SaslSuper,
         Kind::Named(name) => Identity::Named(name),
         Kind::Ipv4(address) => Identity::Network(address.to_be_bytes().into(), bits),
         Kind::Ipv6(address) => {

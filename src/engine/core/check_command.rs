@@ -21,8 +21,11 @@ impl Command {
             Self::Tree(tree) => tree.check(level),
             Self::Compact { revision: 0 } => Err(Refusal::InvalidArgument("revisions begin at 1".to_owned())),
             Self::Compact { .. } | Self::RaiseLevel { .. } | Self::SetInstance { .. } => Ok(()),
-            Self::OpenSession(OpenSession { id, ttl_ms, owner, principal, kind, password, connection }) => {
+            Self::OpenSession(OpenSession { id, ttl_ms, owner, principal, opener, kind, password, connection }) => {
                 check_session(*id)?;
+                if opener.is_some() && !principal.is_empty() {
+                    return Err(Refusal::InvalidArgument("a session has only one owner".to_owned()));
+                }
                 let max_ms = limits::at(level).ttl_ms_max;
                 if !(TTL_MS_MIN..=max_ms).contains(ttl_ms) {
                     return Err(Refusal::TtlOutOfRange { min_ms: TTL_MS_MIN, max_ms, actual_ms: *ttl_ms });

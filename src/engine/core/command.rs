@@ -192,6 +192,8 @@ pub struct OpenSession {
     pub owner: String,
     /// The principal that opens the session; empty if anonymous.
     pub principal: String,
+    /// The owner of a session without a principal, if it has one. From level 7 on.
+    pub opener: Option<Opener>,
     /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
     /// The password's hash, for an [attached](SessionKind::Attached) session.
@@ -204,20 +206,29 @@ impl OpenSession {
     /// Creates a request for a session without a principal.
     pub fn new(id: SessionId, ttl_ms: u64, owner: impl Into<String>) -> Self {
         let (principal, kind, password, connection) = (String::new(), SessionKind::Own, Bytes::new(), 0);
-        Self { id, ttl_ms, owner: owner.into(), principal, kind, password, connection }
+        Self { id, ttl_ms, owner: owner.into(), principal, opener: None, kind, password, connection }
     }
+}
+
+/// A session's owner that has no name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Opener {
+    /// The anonymous user, while rules are enforced.
+    Anonymous,
+    /// A caller with a member's machine token.
+    Machine,
 }
 
 /// Determines which callers may act for a session. Knowing a session's id grants no rights, since
 /// every reader can see the id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// Only an admin or the principal that opened the session may act for it. If the session has no
-    /// principal, any caller may act for it.
+    /// Only an admin or the session's owner may act for it. If the session has no owner, any caller
+    /// may act for it.
     #[default]
     Own,
     /// A caller may act for the session if the caller has write permission on all of the session's
-    /// keys.
+    /// keys. Only an admin or the owner may renew or close an empty one.
     Lease,
     /// Only one connection may act for the session: the last connection that attached with the
     /// session's password.

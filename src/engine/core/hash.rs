@@ -11,8 +11,8 @@ use crate::access::{AccessChange, Rights, Role, Rule, User};
 use crate::author::{Author, Writer};
 use crate::claims::calls::CallClaims;
 use crate::command::{
-    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, SessionId, SessionKind,
-    SetEnd, Span, Target, Txn, Which,
+    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Opener, Put, PutClaim, PutEnd, Relation, SessionId,
+    SessionKind, SetEnd, Span, Target, Txn, Which,
 };
 use crate::query::{Filter, Range, Select, Sort};
 
@@ -85,9 +85,12 @@ impl Digest {
         self.number(u64::MAX)
     }
 
-    /// Adds a session's principal, kind, password and connection, unless they are the defaults.
+    /// Adds a session's owner, kind, password and connection, unless they are the defaults.
     pub fn opened(&mut self, session: &OpenSession) {
-        let OpenSession { principal, kind, password, connection, .. } = session;
+        let OpenSession { principal, opener, kind, password, connection, .. } = session;
+        if let Some(opener) = opener {
+            self.more().more().flag(*opener == Opener::Machine);
+        }
         if principal.is_empty() && *kind == SessionKind::Own {
             return;
         }

@@ -12,7 +12,9 @@
 //! - Level 5 adds the calls of a claim, and wide transactions.
 //! - Level 6 lets users and roles change without harm to others, bounds the kept replies,
 //!   recognises the retries of writes without a session, and records authors and jobs' outcomes.
-//! - Level 7 records the longest TTL of a holder, and lets a restored cluster wait it out.
+//! - Level 7 records the longest TTL of a holder, and lets a restored cluster wait it out. It
+//!   also makes the anonymous user and the machine token owners of their sessions, and adds the
+//!   SASL user `super`.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -69,6 +71,13 @@ pub const LEVEL_OUTCOMES: u32 = 6;
 /// The level that adds the record of [holders](crate::Holders).
 pub const LEVEL_HOLDERS: u32 = 7;
 
+/// The level that adds a session's [opener](crate::Opener), and reserves an empty session to its
+/// owner.
+pub const LEVEL_OWNERS: u32 = 7;
+
+/// The level that adds the [SASL user `super`](Identity::SaslSuper).
+pub const LEVEL_SASL_SUPER: u32 = 7;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -87,6 +96,12 @@ impl Request {
     /// Returns the lowest feature level at which this request may be proposed. Members that support
     /// only a lower level can't decode the request.
     pub fn level(&self) -> u32 {
+        if matches!(self.command, Command::OpenSession(OpenSession { opener: Some(_), .. })) {
+            return LEVEL_OWNERS;
+        }
+        if matches!(&self.command, Command::Tree(tree) if tree.ids.contains(&Identity::SaslSuper)) {
+            return LEVEL_SASL_SUPER;
+        }
         if self.write_id.is_some() {
             return LEVEL_SINGLE_WRITES;
         }

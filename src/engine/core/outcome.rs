@@ -75,6 +75,8 @@ pub struct Tenure {
     pub ended_by: EndedBy,
     /// The start of the claim's last value.
     pub value: Vec<u8>,
+    /// For a node, whether its [name was public](crate::State::is_name_public).
+    pub is_name_public: bool,
 }
 
 impl Tenure {

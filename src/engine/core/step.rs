@@ -201,6 +201,7 @@ impl<'a> Step<'a> {
             ttl_ms: session.map_or(0, |session| session.ttl_ms),
             ended_by: self.part,
             value: before.as_ref().map(|before| Tenure::start_of(before.value())).unwrap_or_default(),
+            is_name_public: false,
         });
         if owner {
             self.queues.insert(name.clone());

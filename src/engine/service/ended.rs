@@ -55,6 +55,8 @@ pub struct Hold<T> {
     pub ending: Ending,
     /// How the work ended, if the holder said so as it let the lock go.
     pub outcome: Option<v1::JobOutcome>,
+    /// The hold is a node whose name no ACL hid.
+    pub is_public_node: bool,
 }
 
 /// Describes the claims that an entry ended, in the order of `outcome.ended`.
@@ -87,6 +89,7 @@ fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a T
         revision: outcome.revision,
         ending,
         outcome: None,
+        is_public_node: tenure.is_name_public,
     };
     let EndedBy::Request(position) = tenure.ended_by else { return hold };
     // Another user can't speak for the holder, and a waiter has done no work.
@@ -146,6 +149,7 @@ impl<T> Hold<T> {
             revision: self.revision,
             ending: self.ending,
             outcome: self.outcome,
+            is_public_node: self.is_public_node,
         }
     }
 }

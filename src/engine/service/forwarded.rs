@@ -72,7 +72,9 @@ impl Forwards for Forwarded {
     }
 
     async fn list_callers(&self, order: v1::CallerOrder) -> CallerRecords {
-        self.history.callers.clone().records(self.proposer.inner.replica.clone(), order).await
+        let replica = &self.proposer.inner.replica;
+        let records = self.history.callers.clone().records(replica.clone(), order).await;
+        CallerRecords { old_passwords: Some(self.history.old_password_uses(replica)), ..records }
     }
 
     fn handover_began(&self, term: u64) {

@@ -70,7 +70,7 @@ pub use calls::write_path::{InOrder, RETRY_AFTER_RESTORE_MS};
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
-pub use observe::{description::Described, lock_history, lock_keys, top};
+pub use observe::{description::Described, lock_history, lock_keys, password_uses, top};
 pub use proposer::{Interest, Patience};
 pub use remark::Remark;
 /// Exported for protocols that have their own metrics.

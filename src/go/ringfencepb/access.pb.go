@@ -513,11 +513,14 @@ type AccessShowResponse struct {
 	Header   *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Enforced bool                   `protobuf:"varint,2,opt,name=enforced,proto3" json:"enforced,omitempty"`
 	// The number of changes to users, roles and rules so far.
-	Revision      uint64        `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	Users         []*AccessUser `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
-	Roles         []*AccessRole `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revision uint64        `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Users    []*AccessUser `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	Roles    []*AccessRole `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	// The members know all uses of old passwords from this time on, in milliseconds since 1970. 0 if
+	// a member didn't report its uses, or if no user has an old password.
+	UsesSinceWallMs uint64 `protobuf:"varint,6,opt,name=uses_since_wall_ms,json=usesSinceWallMs,proto3" json:"uses_since_wall_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AccessShowResponse) Reset() {
@@ -585,6 +588,13 @@ func (x *AccessShowResponse) GetRoles() []*AccessRole {
 	return nil
 }
 
+func (x *AccessShowResponse) GetUsesSinceWallMs() uint64 {
+	if x != nil {
+		return x.UsesSinceWallMs
+	}
+	return 0
+}
+
 type AccessUser struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for the anonymous user.
@@ -594,8 +604,10 @@ type AccessUser struct {
 	HasPassword bool `protobuf:"varint,3,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
 	// The user's former password still counts: see AccessPutUserRequest.keep_old_password.
 	HasOldPassword bool `protobuf:"varint,4,opt,name=has_old_password,json=hasOldPassword,proto3" json:"has_old_password,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The last known login or request with that password, in milliseconds since 1970; 0 for none.
+	OldPasswordUsedWallMs uint64 `protobuf:"varint,5,opt,name=old_password_used_wall_ms,json=oldPasswordUsedWallMs,proto3" json:"old_password_used_wall_ms,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *AccessUser) Reset() {
@@ -654,6 +666,13 @@ func (x *AccessUser) GetHasOldPassword() bool {
 		return x.HasOldPassword
 	}
 	return false
+}
+
+func (x *AccessUser) GetOldPasswordUsedWallMs() uint64 {
+	if x != nil {
+		return x.OldPasswordUsedWallMs
+	}
+	return 0
 }
 
 type AccessRole struct {
@@ -781,7 +800,8 @@ func (x *AccessRule) GetRights() *AccessRights {
 type AccessPutUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The new password. If absent, the password stays as it is.
+	// The new password. If absent, the password stays as it is. If the user has this password
+	// already, its tokens stay valid.
 	Password *string `protobuf:"bytes,2,opt,name=password,proto3,oneof" json:"password,omitempty"`
 	// Removes the password.
 	NoPassword bool `protobuf:"varint,3,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"`
@@ -1172,19 +1192,21 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\x11AccessCanResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\"\x13\n" +
-	"\x11AccessShowRequest\"\xe2\x01\n" +
+	"\x11AccessShowRequest\"\x8f\x02\n" +
 	"\x12AccessShowResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12.\n" +
 	"\x05users\x18\x04 \x03(\v2\x18.ringfence.v1.AccessUserR\x05users\x12.\n" +
-	"\x05roles\x18\x05 \x03(\v2\x18.ringfence.v1.AccessRoleR\x05roles\"\x83\x01\n" +
+	"\x05roles\x18\x05 \x03(\v2\x18.ringfence.v1.AccessRoleR\x05roles\x12+\n" +
+	"\x12uses_since_wall_ms\x18\x06 \x01(\x04R\x0fusesSinceWallMs\"\xbd\x01\n" +
 	"\n" +
 	"AccessUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12!\n" +
 	"\fhas_password\x18\x03 \x01(\bR\vhasPassword\x12(\n" +
-	"\x10has_old_password\x18\x04 \x01(\bR\x0ehasOldPassword\"P\n" +
+	"\x10has_old_password\x18\x04 \x01(\bR\x0ehasOldPassword\x128\n" +
+	"\x19old_password_used_wall_ms\x18\x05 \x01(\x04R\x15oldPasswordUsedWallMs\"P\n" +
 	"\n" +
 	"AccessRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +

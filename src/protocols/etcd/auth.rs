@@ -228,11 +228,12 @@ impl auth_server::Auth for Frontend {
     ) -> Reply<pb::AuthUserChangePasswordResponse> {
         let service = self.service(&request)?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
-        let password = service.password_record(password).await.map_err(status)?;
-        let header = change(&service, |access| {
-            user(access, &name).map(|user| AccessChange::PutUser(User { password: password.clone(), ..user }))
-        });
-        Ok(Response::new(pb::AuthUserChangePasswordResponse { header: header.await? }))
+        let unchanged = |access: &AccessAnswer| user(access, &name).map_err(|_| Refusal::UserUnknown(name.clone()));
+        service.set_password(&name, password, &unchanged).await.map_err(|error| match error {
+            ServiceError::Refused(Refusal::UserUnknown(_)) => errors::USER_NOT_FOUND.into(),
+            error => status(error),
+        })?;
+        Ok(Response::new(pb::AuthUserChangePasswordResponse { header: header(service.header(0)) }))
     }
 
     async fn user_grant_role(

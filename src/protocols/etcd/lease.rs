@@ -9,7 +9,7 @@ use ringfence_core::{Command, OpenSession, Refusal, SessionId, SessionKind, quer
 use ringfence_listen::describe_caller;
 use ringfence_service::{
     Freshness, Service, ServiceError,
-    authorization::{SessionIds, SessionTerm, SessionTermAnswer},
+    authorization::{IMPORTED, SessionIds, SessionTerm, SessionTermAnswer},
     metrics::{ETCD, Outcome},
     streams::{RenewalMessage, RenewalStream},
 };
@@ -47,6 +47,7 @@ impl lease_server::Lease for Frontend {
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let service = self.service(&request)?;
         let client = describe_caller(&request, service.principal().address());
+        let origin = if request.metadata().contains_key(crate::proto::IMPORTING) { IMPORTED } else { "" };
         let pb::LeaseGrantRequest { ttl, id: wanted } = request.into_inner();
         if ttl > TTL_SECONDS_MAX {
             return Err(errors::TTL_TOO_LARGE.into());
@@ -60,7 +61,7 @@ impl lease_server::Lease for Frontend {
         // Make the session's description unique. Otherwise, if two clients ask for the same lease
         // id, the state would mistake the second request for a retry of the first.
         let grant = Some(rand::random()).filter(|_| wanted != 0);
-        let owner = description(SessionId(id), grant, client);
+        let owner = format!("{origin}{}", description(SessionId(id), grant, client));
         let opened = OpenSession { kind: SessionKind::Lease, ..OpenSession::new(SessionId(id), ttl_ms, owner) };
         service.write(Command::OpenSession(opened), None).await.map_err(status)?;
         let header = header(service.header(0));
@@ -180,7 +181,9 @@ async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<
         Ok(renewed) => renewed.into_iter().map(Ok).collect(),
         // The whole batch fails if the client may not renew one of its leases, or if the state
         // refuses one. Renew each lease separately, so that the other leases don't expire.
-        Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
+        Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. } | ServiceError::Unidentified(_))
+            if ids.len() > 1 =>
+        {
             let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
             join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()
         }

@@ -8,20 +8,31 @@ use ringfence_core::{
     access::{Access as Everything, AccessAnswer, AccessChange, Rights, Role, Rule, User},
 };
 use ringfence_proto::v1::{self, access_server};
-use ringfence_service::{Freshness, ServiceError, authorization::Need};
+use ringfence_service::{
+    Freshness, Service, ServiceError,
+    authorization::Need,
+    members::Members,
+    password_uses::{self, OldPasswordUses},
+};
 use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{header, response_header},
     convert_request::span,
     errors::{Reply, invalid, status},
-    frontend::Frontend,
 };
 
 /// The default lifetime of a token.
 const TOKEN_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The `range_end` that stands for a range without an end, for which a rule has no field.
+const NO_END: &[u8] = &[u8::MAX; 16];
 
-impl Frontend {
+pub struct Access {
+    pub service: Service,
+    pub members: Members,
+}
+
+impl Access {
     async fn change(
         &self,
         change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
@@ -70,7 +81,7 @@ impl Frontend {
 }
 
 #[ringfence_async_impl::async_impl]
-impl access_server::Access for Frontend {
+impl access_server::Access for Access {
     async fn login(&self, request: Request<v1::AccessLoginRequest>) -> Reply<v1::AccessLoginResponse> {
         let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();
         let life = if life_ms == 0 { TOKEN_LIFE } else { Duration::from_millis(life_ms) };
@@ -106,11 +117,16 @@ impl access_server::Access for Frontend {
     async fn show(&self, _: Request<v1::AccessShowRequest>) -> Reply<v1::AccessShowResponse> {
         let (access, header) = self.service.read(&Everything, Freshness::Linearizable).await.map_err(status)?;
         let AccessAnswer { revision, enforced, users, roles, with_old_password } = access;
+        let uses = match with_old_password.is_empty() {
+            true => OldPasswordUses::default(),
+            false => password_uses::of_old_passwords(&self.service, &self.members).await.map_err(status)?,
+        };
         let user = |user: &User| v1::AccessUser {
             name: user.name.clone(),
             roles: user.roles.clone(),
             has_password: !user.password.is_empty(),
             has_old_password: with_old_password.binary_search(&user.name).is_ok(),
+            old_password_used_wall_ms: uses.last_wall_ms.get(&user.name).copied().unwrap_or(0),
         };
         Ok(Response::new(v1::AccessShowResponse {
             header: Some(response_header(header)),
@@ -118,6 +134,7 @@ impl access_server::Access for Frontend {
             revision,
             users: users.iter().map(|known| user(known)).collect(),
             roles: roles.iter().map(|role| role_to(role)).collect(),
+            uses_since_wall_ms: uses.since_wall_ms,
         }))
     }
 
@@ -129,11 +146,12 @@ impl access_server::Access for Frontend {
         if let Some(present) = request.present_password.take() {
             return self.change_password(request, present).await;
         }
-        let password = match request.password.take() {
-            Some(password) => Some(self.service.password_record(password).await.map_err(status)?),
-            None => request.no_password.then(Bytes::new),
-        };
-        self.change(|access| changed_user(access, &request, password.as_ref())).await
+        let password = request.password.take();
+        let edit = |access: &AccessAnswer| changed_user(access, &request);
+        match password {
+            Some(password) => self.changed(self.service.set_password(&request.name, password, &edit).await),
+            None => self.change(|access| edit(access).map(AccessChange::PutUser)).await,
+        }
     }
 
     async fn delete_user(&self, request: Request<v1::AccessDeleteUserRequest>) -> Reply<v1::AccessChangeResponse> {
@@ -157,11 +175,7 @@ impl access_server::Access for Frontend {
 }
 
 /// Applies a request's changes to a user, and keeps the fields that the request doesn't mention.
-fn changed_user(
-    access: &AccessAnswer,
-    request: &v1::AccessPutUserRequest,
-    password: Option<&Bytes>,
-) -> Result<AccessChange, Refusal> {
+fn changed_user(access: &AccessAnswer, request: &v1::AccessPutUserRequest) -> Result<User, Refusal> {
     let v1::AccessPutUserRequest { name, grant, revoke, must_exist, must_be_new, .. } = request;
     let known = access.users.iter().find(|user| user.name == *name);
     if *must_exist && known.is_none() {
@@ -176,8 +190,10 @@ fn changed_user(
     };
     user.roles.retain(|role| !revoke.contains(role) && !grant.contains(role));
     user.roles.extend(grant.iter().cloned());
-    user.password = password.cloned().unwrap_or(user.password);
-    Ok(AccessChange::PutUser(user))
+    if request.no_password {
+        user.password = Bytes::new();
+    }
+    Ok(user)
 }
 
 fn rights_from(rights: Option<v1::AccessRights>) -> Rights {
@@ -188,7 +204,11 @@ fn rights_from(rights: Option<v1::AccessRights>) -> Rights {
 fn role_from(role: v1::AccessRole) -> Result<Role, Status> {
     let rule = |rule: v1::AccessRule| {
         let v1::AccessRule { key, range_end, prefix, rights } = rule;
-        Ok::<_, Status>(Rule { span: span(key, range_end, prefix, false)?, rights: rights_from(rights) })
+        let span = match span(key, range_end, prefix, false)? {
+            Span::Between { start, end } if end == NO_END => Span::From(start),
+            span => span,
+        };
+        Ok::<_, Status>(Rule { span, rights: rights_from(rights) })
     };
     Ok(Role { name: role.name, rules: role.rules.into_iter().map(rule).collect::<Result<_, _>>()? })
 }
@@ -201,10 +221,8 @@ fn role_to(role: &Role) -> v1::AccessRole {
             Span::Key(key) => (key, Bytes::new(), false),
             Span::Between { start, end } => (start, end, false),
             Span::Prefix(prefix) => (prefix, Bytes::new(), true),
-            // A rule can't express an open-ended range, so use the empty prefix or a very high end
-            // key.
             Span::From(start) if start.is_empty() => (start, Bytes::new(), true),
-            Span::From(start) => (start, Bytes::from_static(&[u8::MAX; 16]), false),
+            Span::From(start) => (start, Bytes::from_static(NO_END), false),
         };
         v1::AccessRule { key, range_end, prefix, rights }
     };

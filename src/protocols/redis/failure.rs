@@ -74,9 +74,8 @@ impl From<ServiceError> for Failure {
             | ServiceError::Apart(_) => loading(&error),
             ServiceError::Forbidden { principal, .. } if principal.is_empty() => NO_LOGIN,
             _ if error.is_forbidden() => Error::new(format!("NOPERM {error}")),
-            ServiceError::Unidentified(_) => {
-                Error::fixed("NOAUTH Authentication required. The user's password has changed, or the user is gone")
-            }
+            // Clients log in only when they connect, so after `NOAUTH` their pools never recover.
+            ServiceError::Unidentified(_) => return Self::Close,
             _ => Error::new(format!("ERR {error}")),
         })
     }

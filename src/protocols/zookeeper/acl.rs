@@ -78,13 +78,14 @@ pub fn to_wire(acl: &Acl, ids: &[Identity]) -> Vec<wire::Acl> {
 /// Returns the identities without password hashes.
 pub fn who_am_i(ids: &[Identity]) -> Vec<Id> {
     let shown = |id: Id| if id.scheme == "digest" { Id { id: user_of(&id.id).to_owned(), ..id } } else { id };
-    proven(ids).map(to_id).map(shown).collect()
+    proven(ids).filter(|id| **id != Identity::SaslSuper).map(to_id).map(shown).collect()
 }
 
 pub fn to_id(identity: &Identity) -> Id {
     let (scheme, id) = match identity {
         Identity::Anyone => ("world", "anyone".to_owned()),
         Identity::Superuser => ("super", String::new()),
+        Identity::SaslSuper => ("sasl", "super".to_owned()),
         Identity::Network(address, None) => ("ip", address.to_string()),
         Identity::Network(address, Some(bits)) => ("ip", format!("{address}/{bits}")),
         Identity::Named(name) => name.split_once(':').map(|(scheme, id)| (scheme, id.to_owned())).unwrap_or_default(),

@@ -36,7 +36,10 @@ pub fn zookeeper_requests(bytes: &[u8]) {
         assert!(apply(&mut state, command).is_ok());
     }
     let _ = SaslUsers::from_jaas("", &String::from_utf8_lossy(bytes));
-    let logins = Logins { sasl_users: SaslUsers::from_jaas("", "Server { user_a=b }").ok(), ..Logins::default() };
+    let logins = Logins {
+        sasl_users: SaslUsers::from_jaas("", "Server { Module required user_a=b; };").ok(),
+        ..Logins::default()
+    };
     let (mut input, mut login) = (BytesMut::from(bytes), Login::new(Ipv4Addr::LOCALHOST.into(), None, &logins));
     while let Ok(Some(body)) = take_frame(&mut input, FRAME_BYTES_MAX) {
         let _ = (ConnectRequest::decode(&body), ConnectResponse::decode(&body));
@@ -51,7 +54,10 @@ pub fn zookeeper_requests(bytes: &[u8]) {
             Request::Auth { scheme, credentials } => {
                 login.authenticate(&scheme, &credentials, &logins).map(|()| Response::Empty).map_err(|why| why.code())
             }
-            Request::Sasl { token } => login.sasl(&token, &logins).map(Response::Token).map_err(|_| code::AUTH_FAILED),
+            Request::Sasl { token } => login
+                .sasl(&token, &logins, ringfence_core::levels::LEVEL_NEWEST)
+                .map(Response::Token)
+                .map_err(|_| code::AUTH_FAILED),
             write if writes::is_write(&write) => Writer::new(SESSION, &login.ids, CONTAINER_END_MS)
                 .translate(write, None)
                 .and_then(|(tree, form)| form.answer(apply(&mut state, Command::Tree(tree)).map_err(Into::into)).1),

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use ringfence_core::{limits::IDENTITIES_MAX, tree::Identity};
+use ringfence_core::{levels::LEVEL_SASL_SUPER, limits::IDENTITIES_MAX, tree::Identity};
 use ringfence_zookeeper_wire::code;
 use sha1::{Digest as _, Sha1};
 
@@ -84,8 +84,8 @@ impl Login {
                 let text = String::from_utf8_lossy(credentials);
                 let user = user_of(&text);
                 let id = format!("{user}:{}", STANDARD.encode(Sha1::digest(credentials)));
-                let is_superuser = settings.super_digest.as_ref() == Some(&id);
-                self.add(user, format!("digest:{id}"), is_superuser)?;
+                let superuser = (settings.super_digest.as_ref() == Some(&id)).then_some(Identity::Superuser);
+                self.add(user, format!("digest:{id}"), superuser)?;
                 // Credentials without a colon are all secret.
                 if text.contains(':') {
                     self.name.get_or_insert_with(|| Arc::new(format!("digest:{user}")));
@@ -100,20 +100,22 @@ impl Login {
     }
 
     /// Takes a step of a SASL login, and returns the token for the client.
-    pub fn sasl(&mut self, token: &[u8], settings: &Logins) -> Result<Bytes, Failure> {
+    pub fn sasl(&mut self, token: &[u8], settings: &Logins, level: u32) -> Result<Bytes, Failure> {
         let Step { token, user } = self.sasl.step(token, settings.sasl_users.as_ref())?;
         if let Some(user) = user {
-            self.add(&user, format!("sasl:{user}"), settings.sasl_superusers.contains(&user)).map_err(Failure::Over)?;
+            let superuser = settings.sasl_superusers.contains(&user).then_some(Identity::Superuser);
+            let any_sasl = (user == "super" && level >= LEVEL_SASL_SUPER).then_some(Identity::SaslSuper);
+            self.add(&user, format!("sasl:{user}"), superuser.or(any_sasl)).map_err(Failure::Over)?;
             self.name.get_or_insert_with(|| Arc::new(format!("sasl:{user}")));
         }
         Ok(token.into())
     }
 
-    fn add(&mut self, user: &str, id: String, is_superuser: bool) -> Result<(), Limit> {
+    fn add(&mut self, user: &str, id: String, further: Option<Identity>) -> Result<(), Limit> {
         if user.len() > USER_BYTES_MAX {
             return Err(Limit::UserBytes);
         }
-        let new = [Some(Identity::Named(id)), is_superuser.then_some(Identity::Superuser)];
+        let new = [Some(Identity::Named(id)), further];
         let new: Vec<_> = new.into_iter().flatten().filter(|id| !self.ids.contains(id)).collect();
         if self.ids.len() + new.len() > IDENTITIES_MAX {
             return Err(Limit::Identities);

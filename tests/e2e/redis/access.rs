@@ -82,8 +82,9 @@ async fn a_login_ends_with_its_user_and_a_subscription_with_its_right() {
     }
     assert_eq!(redis.all(["AUTH secret", "SET k a NX"]).await, ["+OK", "+OK"]);
     admin.text(&["user", "delete", "default"]).await;
-    begins(&redis.ask("GET k").await, "-NOAUTH");
+    assert_eq!(redis.reply().await, CLOSED);
 
+    let mut redis = Redis::open(&cluster, 1).await;
     begins(&redis.ask("HELLO 2 AUTH app secret").await, "*14 server");
     assert_eq!(redis.all(["DEL k", "SUBSCRIBE news"]).await, [":1", "*3 subscribe news :1"]);
     admin.text(&["role", "put", "app", "--read", "redis/0/*"]).await;

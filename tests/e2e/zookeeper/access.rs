@@ -19,7 +19,7 @@ use super::{
     nodes::{watch_all, watches_are},
     sessions::cluster,
 };
-use crate::common::roles_on;
+use crate::common::{roles_on, words};
 
 pub fn acl(perms: i32, scheme: &str, id: &str) -> Vec<Acl> {
     vec![Acl { perms, scheme: scheme.into(), id: id.into() }]
@@ -195,4 +195,41 @@ async fn a_shared_acl_counts_once_per_node_towards_the_state_limit() {
     assert_eq!(codes[..5], [0; 5]);
     assert_eq!(codes[5..], [code::SYSTEM; 3]);
     cluster.until_logged(1, "state_bytes_max").await;
+}
+
+#[tokio::test]
+async fn no_listing_names_a_node_that_an_acl_hides() {
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).http()).await;
+    let admin = roles_on(&cluster, &[]).await;
+    grant_anonymous(&admin, "zk/*").await;
+    let unlisted = acl(perms::ALL & !perms::READ, "world", "anyone");
+    zk.all([create("/all", "", PERSISTENT), create_with("/all/online", unlisted, PERSISTENT)]).await;
+    zk.all([create("/all/online/hidden-2", "", PERSISTENT), create("/all/open", "", PERSISTENT)]).await;
+    let paths = ["/all/online/hidden-1", "/all/online/hidden-2/lock", "/all/open/shown"];
+    zk.all(paths.map(|path| create(path, "", EPHEMERAL))).await;
+    let home = tempfile::tempdir().unwrap();
+    let anonymous = Cli::of(&cluster).at_home(home.path());
+    let check = async |commands: &[&str], pages: &[&str]| {
+        for command in commands {
+            let (shown, all) = (anonymous.text(&words(command)).await, admin.text(&words(command)).await);
+            assert!(shown.contains("shown") && !shown.contains("hidden"), "{command}: {shown}");
+            assert!(all.contains("hidden-1") && all.contains("hidden-2"), "{command}: {all}");
+        }
+        for page in pages {
+            let address = cluster.node(1).http_address().unwrap();
+            let body = ringfence_harness::http::ask(address, "GET", page).await.unwrap().body;
+            assert!(body.contains("shown") && !body.contains("hidden"), "{page}: {body}");
+        }
+    };
+    check(&["lock show zk/all", "lock history zk/all"], &["/v1/browse/lock?name=zk/all"]).await;
+
+    // The past stays as it was, whatever happens to the parents.
+    admin.text(&["session", "close", &format!("{:016x}", zk.session.session)]).await;
+    let mut zk = Zk::open(&cluster, 1).await;
+    zk.all([delete("/all/open"), set_acl("/all/online", Acl::open())]).await;
+    let histories = ["lock history", "lock history zk/all", "lock history zk/ --prefix"];
+    check(&histories, &["/v1/browse/history"]).await;
+    cluster.restart(1).await.unwrap();
+    cluster.leader().await;
+    check(&histories, &[]).await;
 }

@@ -4,7 +4,7 @@ use md5::{Digest as _, Md5};
 use ringfence_harness::{
     TestCluster,
     raw::{bytes, text},
-    zookeeper::{Zk, create, delete, get},
+    zookeeper::{Zk, create, delete, get, set},
 };
 use ringfence_zookeeper_wire::{Acl, Request, Response, code, flags::PERSISTENT, perms};
 
@@ -12,8 +12,7 @@ use super::{
     access::{acl, create_with, set_acl},
     sessions::cluster,
 };
-use crate::common::open_acl;
-use crate::common::roles_on;
+use crate::common::{open_acl, roles_on, write_file};
 
 /// The ACL id that ZooKeeper's `digest` scheme derives from the login `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -23,7 +22,10 @@ fn add_auth(scheme: &str, credentials: &str) -> Request {
 }
 
 async fn sasl(cluster: &TestCluster, user: &str, password: &str) -> Result<Zk, i32> {
-    let mut zk = Zk::open(cluster, 1).await;
+    log_in(Zk::open(cluster, 1).await, user, password).await
+}
+
+pub async fn log_in(mut zk: Zk, user: &str, password: &str) -> Result<Zk, i32> {
     let Response::Token(challenge) = zk.call(Request::Sasl { token: bytes("") }).await? else { panic!("no token") };
     let challenge = text(&challenge);
     let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
@@ -70,6 +72,24 @@ async fn sasl_users_and_superusers_pass_acls() {
     cluster.until_logged(1, "use DIGEST-MD5").await;
     let log = cluster.node(1).log_tail(1000);
     assert!(!log.contains("hunter") && !log.contains(SUPER_DIGEST), "{log}");
+}
+
+#[tokio::test]
+async fn the_sasl_user_super_passes_the_entries_of_other_sasl_users_and_no_more() {
+    let files = tempfile::tempdir().unwrap();
+    let jaas = write_file(files.path(), "jaas.conf", r#"Server { Module required user_super="a\t\101"; };"#);
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("zookeeper_sasl_jaas", jaas)).await;
+    let digest = acl(perms::ALL, "digest", SUPER_DIGEST);
+    zk.all([create_with("/sasl", acl(perms::READ, "sasl", "kafka"), PERSISTENT)]).await;
+    zk.all([
+        create_with("/digest", digest, PERSISTENT),
+        create_with("/all", acl(perms::ALL, "sasl", "kafka"), PERSISTENT),
+    ])
+    .await;
+
+    let mut zk = sasl(&cluster, "super", "a\tA").await.unwrap();
+    let calls = [get("/sasl", false), set("/all", "new"), set("/sasl", "new"), get("/digest", false)];
+    assert_eq!(zk.codes(calls).await, [0, 0, code::NO_AUTH, code::NO_AUTH]);
 }
 
 #[tokio::test]

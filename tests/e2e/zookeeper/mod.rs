@@ -2,7 +2,7 @@
 
 mod access;
 mod limits;
-mod logins;
+pub mod logins;
 mod losses;
 mod native_api;
 mod nodes;

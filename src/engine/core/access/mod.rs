@@ -24,4 +24,4 @@ pub use grants::{Grants, GrantsOf, InForce, InForceAnswer};
 pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, PasswordsOf, UserNamed};
 pub(crate) use rules::Rules;
 pub use rules::{AccessChange, Caller, Revoked, Rights, Role, Rule, User};
-pub use sessions::{ActsFor, MayClose, SessionOwner, SessionOwnerAnswer};
+pub use sessions::{ActsFor, MayClose, MayUse, SessionOwner, SessionOwnerAnswer};

@@ -4,12 +4,22 @@
 use std::sync::Arc;
 
 use super::{Caller, Rights};
-use crate::command::{Command, Request, SessionId, SessionKind, Span, Which};
-use crate::levels::{LEVEL_ACCESS, LEVEL_TREE};
+use crate::command::{Command, Opener, Request, SessionId, SessionKind, Span, Which};
+use crate::levels::{LEVEL_ACCESS, LEVEL_OWNERS, LEVEL_TREE};
 use crate::preconditions::find_session;
 use crate::query::Query;
 use crate::refusal::Refusal;
+use crate::sessions::Session;
 use crate::state::State;
+
+/// The ways to act for a session.
+#[derive(Clone, Copy, PartialEq)]
+enum Act {
+    /// Bind a key or a claim to it, or number a write by it.
+    Use,
+    Renew,
+    Close,
+}
 
 /// Checks that a principal may renew a session. Refused with [`Refusal::SessionUnknown`]
 /// if the session doesn't exist.
@@ -21,12 +31,32 @@ pub struct ActsFor<'a> {
     pub session: SessionId,
 }
 
+impl ActsFor<'_> {
+    fn allows(self, state: &State, act: Act) -> Result<bool, Refusal> {
+        let Self { principal, session: id } = self;
+        state.sessions.get(id).ok_or(Refusal::SessionUnknown(id))?;
+        let is_allowed = || state.acts_for(principal, id, true) && state.owner_allows(principal, id, act);
+        Ok(!state.rules.enforced || (is_allowed() && (act != Act::Close || state.may_end_holdings(principal, id))))
+    }
+}
+
 impl Query for ActsFor<'_> {
     type Answer = bool;
 
     fn answer(&self, state: &State) -> Result<bool, Refusal> {
-        state.sessions.get(self.session).ok_or(Refusal::SessionUnknown(self.session))?;
-        Ok(!state.rules.enforced || state.acts_for(self.principal, self.session, true))
+        self.allows(state, Act::Renew)
+    }
+}
+
+/// Checks that a principal may bind keys to a session. Refused like [`ActsFor`].
+#[derive(Clone, Copy, Debug)]
+pub struct MayUse<'a>(pub ActsFor<'a>);
+
+impl Query for MayUse<'_> {
+    type Answer = bool;
+
+    fn answer(&self, state: &State) -> Result<bool, Refusal> {
+        self.0.allows(state, Act::Use)
     }
 }
 
@@ -38,8 +68,7 @@ impl Query for MayClose<'_> {
     type Answer = bool;
 
     fn answer(&self, state: &State) -> Result<bool, Refusal> {
-        let ActsFor { principal, session } = self.0;
-        Ok(state.read(&self.0)? && (!state.rules.enforced || state.may_end_holdings(principal, session)))
+        self.0.allows(state, Act::Close)
     }
 }
 
@@ -53,6 +82,8 @@ pub struct SessionOwner(pub SessionId);
 pub struct SessionOwnerAnswer {
     /// The user's name; empty if anonymous.
     pub principal: Arc<str>,
+    /// The session was opened with the machine token.
+    pub is_machine: bool,
     /// The session's kind, which determines which callers may act for the session.
     pub kind: SessionKind,
 }
@@ -62,7 +93,22 @@ impl Query for SessionOwner {
 
     fn answer(&self, state: &State) -> Result<SessionOwnerAnswer, Refusal> {
         let session = state.sessions.get(self.0).ok_or(Refusal::SessionUnknown(self.0))?;
-        Ok(SessionOwnerAnswer { principal: session.principal.clone(), kind: session.kind })
+        Ok(SessionOwnerAnswer {
+            principal: session.principal.clone(),
+            is_machine: session.is_machines(),
+            kind: session.kind,
+        })
+    }
+}
+
+impl Session {
+    fn is_machines(&self) -> bool {
+        self.opener == Some(Opener::Machine)
+    }
+
+    /// Whether a caller without the machine token has the name under which this session was opened.
+    fn is_of(&self, principal: &str) -> bool {
+        *self.principal == *principal && !self.is_machines()
     }
 }
 
@@ -80,12 +126,13 @@ impl State {
             return Ok(());
         }
         if let Command::CloseSession { id } = request.command
-            && !self.may_end_holdings(principal, id)
+            && !(self.may_end_holdings(principal, id) && self.owner_allows(principal, id, Act::Close))
         {
             return Err(Refusal::SessionForeign(id));
         }
         let ends = matches!(request.command, Command::CloseSession { .. });
-        match find_session(request, &|id| !self.acts_for(principal, *id, ends)) {
+        let may_act = |id| self.acts_for(principal, id, ends) && self.owner_allows(principal, id, Act::Use);
+        match find_session(request, &|id| !may_act(*id)) {
             Some(foreign) => Err(Refusal::SessionForeign(foreign)),
             None => Ok(()),
         }
@@ -116,8 +163,28 @@ impl State {
         }
     }
 
-    /// Whether a principal may end what a session holds. A session without an owner lets anybody
-    /// act for it, so closing it takes the right to release each claim and to delete each key.
+    /// Whether a session's ownership leaves this act to a principal.
+    ///
+    /// A session has no owner if it is older than the enforcement of rules, or than this level, or
+    /// if it was restored or imported. Its client can't be told from others, so anybody may still
+    /// renew it.
+    fn owner_allows(&self, principal: &str, id: SessionId, act: Act) -> bool {
+        let Some(session) = self.sessions.get(id).filter(|_| self.level >= LEVEL_OWNERS) else { return true };
+        let has_owner = session.opener.is_some() || !session.principal.is_empty();
+        let is_allowed = match (session.kind, session.keys.is_empty(), act) {
+            // The connection decides, or the rights on the lease's keys.
+            (SessionKind::Attached, ..) | (SessionKind::Lease, false, _) => true,
+            // In etcd, one user may grant a lease for another's keys.
+            (SessionKind::Lease, true, Act::Use) => !session.is_machines(),
+            // Every stranger is anonymous, so that name counts only if it has a role.
+            (_, true, Act::Close) => session.is_of(principal) && (!principal.is_empty() || self.rules.grants("").known),
+            _ => session.is_of(principal) || !has_owner,
+        };
+        is_allowed || self.rules.is_admin(principal)
+    }
+
+    /// Whether a principal may end what a session holds. Anybody can be anonymous, so closing a
+    /// session without a principal takes the right to release each claim and to delete each key.
     fn may_end_holdings(&self, principal: &str, id: SessionId) -> bool {
         let session = self.sessions.get(id).filter(|it| it.kind == SessionKind::Own && it.principal.is_empty());
         let Some(session) = session.filter(|it| self.level >= LEVEL_ACCESS && !it.keys.is_empty()) else {
@@ -137,7 +204,7 @@ impl State {
     /// require the right to write all of the session's keys.
     fn acts_for(&self, principal: &str, id: SessionId, changes_lifetime: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
-        let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;
+        let is_foreign = self.level >= LEVEL_TREE && !session.is_of(principal);
         match session.kind {
             SessionKind::Lease if is_foreign && principal.is_empty() => false,
             SessionKind::Lease if !(changes_lifetime || is_foreign) || session.keys.is_empty() => true,

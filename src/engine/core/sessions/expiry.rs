@@ -133,6 +133,7 @@ impl Step<'_> {
             ttl_ms: session.ttl_ms,
             ended_by: self.part,
             value: Tenure::start_of(&node.data.unwrap_or_default()),
+            is_name_public: self.state.is_name_public(key),
         };
         let ended = Grant { name: key.clone(), key: key.clone(), session: id, token: node.stat.create_revision };
         self.outcome.ended_nodes.push((ended, tenure));

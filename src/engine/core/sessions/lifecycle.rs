@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::check::check_limit;
-use crate::command::{OpenSession, Revision, SessionId, SessionKind};
+use crate::command::{OpenSession, Opener, Revision, SessionId, SessionKind};
 use crate::limits::SESSIONS_MAX;
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
@@ -25,12 +25,14 @@ impl Step<'_> {
     /// retry. A retry renews the session, because the client measures the TTL from the time at
     /// which it sent its last attempt.
     pub fn open_session(&mut self, opened: &OpenSession) -> Result<Reply, Refusal> {
-        let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, .. } = *opened;
+        let OpenSession { id, ttl_ms, ref owner, ref principal, opener, kind, ref password, .. } = *opened;
         let clock_ms = self.state.clock_ms;
         if let Some(session) = self.state.sessions.get(id) {
             let alike = (session.ttl_ms, &*session.owner, &*session.principal, session.kind, &*session.password)
                 == (ttl_ms, owner.as_str(), principal.as_str(), kind, &password[..]);
-            if !alike {
+            // The anonymous user has no name either, and must not renew the machine's session so.
+            let is_foreign = session.opener == Some(Opener::Machine) && opener != session.opener;
+            if !alike || is_foreign {
                 return Err(Refusal::SessionExists(id));
             }
             #[cfg(madsim)]

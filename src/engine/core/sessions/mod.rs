@@ -27,7 +27,7 @@ use self::bound_keys::BoundKeys;
 use self::first_reply::FirstReply;
 use self::kept::KeptReplies;
 use self::retry::Retries;
-use crate::command::{OpenSession, SessionId, SessionKind};
+use crate::command::{OpenSession, Opener, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
 use crate::limits::EVICTIONS_PER_REQUEST_MAX;
 use crate::refusal::Refusal;
@@ -72,9 +72,10 @@ pub(crate) struct Session {
     /// The live keys bound to the session.
     pub keys: BoundKeys,
     pub retries: Retries,
-    /// The principal that opened the session. For this field and the next three, see
+    /// The principal that opened the session. For this field and the next four, see
     /// [`crate::OpenSession`].
     pub principal: Arc<str>,
+    pub opener: Option<Opener>,
     pub kind: SessionKind,
     pub password: Arc<[u8]>,
     /// The connection that was last attached; 0 if this isn't an attached session.
@@ -92,6 +93,7 @@ impl Session {
             retries: Retries::default(),
             // Empty defaults share one allocation.
             principal: if opened.principal.is_empty() { Arc::default() } else { Arc::from(opened.principal.as_str()) },
+            opener: opened.opener,
             kind: opened.kind,
             password: if opened.password.is_empty() { Arc::default() } else { Arc::from(&opened.password[..]) },
             connection: opened.connection,
@@ -132,8 +134,8 @@ impl Sessions {
         self.by_id.get(&id).map(|timed| (&*timed.session, timed.deadline_ms))
     }
 
-    /// Use this method only to change a session's keys or connection. To move the deadline, use
-    /// [`Self::renew`]. To change the retry table, use [`Self::retries`].
+    /// Use this method only to change a session's keys, connection or opener. To move the deadline,
+    /// use [`Self::renew`]. To change the retry table, use [`Self::retries`].
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.by_id.get_mut(&id).map(|timed| Arc::make_mut(&mut timed.session))
     }

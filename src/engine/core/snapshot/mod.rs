@@ -6,8 +6,8 @@
 //! 2. The versions at or below the compacted revision, in key order.
 //! 3. All later versions, in the order in which they were written. This preserves the order of the
 //!    events within a revision. In both lists, a record names the author whenever that changes.
-//! 4. Each session, followed by its stored replies in sequence order. Then the replies to the
-//!    writes without a session, sorted by id.
+//! 4. Each session, followed by its opener and its stored replies in sequence order. Then the
+//!    replies to the writes without a session, sorted by id.
 //! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
 //!    followed by its calls.
 //! 6. The roles, the users, their old passwords and the revocations, sorted by name. Then the nodes
@@ -35,9 +35,9 @@ use crate::access::{Revoked, Role, User};
 use crate::author::Author;
 use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
-use crate::command::{Mode, Revision, SessionId, SessionKind, Token, WriteId};
+use crate::command::{Mode, Opener, Revision, SessionId, SessionKind, Token, WriteId};
 use crate::keyspace::version::KeyVersion;
-use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_SINGLE_WRITES};
+use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_OWNERS, LEVEL_SINGLE_WRITES};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::sessions::holders::Holders;
@@ -60,6 +60,8 @@ pub enum Record {
     Author(Option<Author>),
     /// One session.
     Session(Session),
+    /// The owner of a session without a principal. Backups omit it.
+    Opener(SessionId, Opener),
     /// One reply in the retry table of the preceding session.
     Remembered(Remembered),
     /// The reply to a write without a session. Backups omit it.
@@ -244,7 +246,8 @@ impl State {
         let sessions = self
             .sessions
             .with_deadlines()
-            .flat_map(|(id, session, deadline_ms)| session_records(id, session, deadline_ms));
+            .flat_map(|(id, session, deadline_ms)| session_records(id, session, deadline_ms))
+            .filter(move |record| level >= LEVEL_OWNERS || !matches!(record, Record::Opener(..)));
         let single_writes = self.single_writes.iter().filter(move |_| level >= LEVEL_SINGLE_WRITES);
         let sessions = sessions.chain(single_writes.map(|(id, first)| {
             Record::SingleWrite(SingleWrite { id, command: first.command, result: first.result() })
@@ -321,7 +324,7 @@ fn session_records(
     });
     #[cfg(madsim)]
     let remembered = remembered.filter(|_| !ringfence_probes::plant!(RetriesMissingInSnapshot));
-    std::iter::once(record).chain(remembered)
+    std::iter::once(record).chain(session.opener.map(|opener| Record::Opener(id, opener))).chain(remembered)
 }
 
 fn claim_records<'a>(name: &'a Bytes, queue: &'a queues::Queue) -> impl Iterator<Item = Record> + Send + 'a {

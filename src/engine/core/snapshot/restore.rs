@@ -12,11 +12,13 @@ use crate::author::Author;
 use crate::claims::calls::{CLAIM_CALLS_MAX, Call};
 use crate::claims::keys::{claim_key, split_claim_key};
 use crate::claims::queues::QueuedClaim;
-use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
+use crate::command::{Command, Mode, OpenSession, Opener, Revision, SessionId, Token};
 use crate::keyspace::span::below;
 use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::{LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_INSTANCE, LEVEL_SINGLE_WRITES};
+use crate::levels::{
+    LEVEL_ACCESS, LEVEL_AUTHORS, LEVEL_CALLS, LEVEL_HOLDERS, LEVEL_INSTANCE, LEVEL_OWNERS, LEVEL_SINGLE_WRITES,
+};
 use crate::limits;
 use crate::sessions;
 use crate::sessions::first_reply::FirstReply;
@@ -81,7 +83,7 @@ impl Restoring {
         let kind = match record {
             Record::Header(_) => 0,
             Record::Version(_) | Record::Author(_) => 1,
-            Record::Session(_) | Record::Remembered(_) | Record::SingleWrite(_) => 2,
+            Record::Session(_) | Record::Opener(..) | Record::Remembered(_) | Record::SingleWrite(_) => 2,
             Record::Permits(_) => 3,
             Record::Claim(_) | Record::Calls(_) => 4,
             Record::Role(_) => 5,
@@ -106,6 +108,7 @@ impl Restoring {
             }
             Record::Author(_) => Err("an author is below its level".to_owned()),
             Record::Session(session) => self.session(session),
+            Record::Opener(id, opener) => self.opener(id, opener),
             Record::Remembered(remembered) => self.remembered(remembered),
             Record::SingleWrite(write) => self.single_write(&write),
             Record::Permits(permits) => self.permits(permits),
@@ -176,7 +179,7 @@ impl Restoring {
     fn session(&mut self, session: Session) -> Result<(), String> {
         let Session { id, owner, ttl_ms, deadline_ms, opened_wall_ms, sequence, .. } = session;
         let Session { principal, kind, password, connection, .. } = session;
-        let opened = OpenSession { id, ttl_ms, owner, principal, kind, password, connection };
+        let opened = OpenSession { id, ttl_ms, owner, principal, opener: None, kind, password, connection };
         let open = Command::OpenSession(opened.clone());
         open.check(self.state.level).map_err(|refusal| format!("session {id}: {refusal}"))?;
         if self.state.sessions.get(id).is_some() {
@@ -185,6 +188,15 @@ impl Restoring {
         let mut session = sessions::Session::new(&opened, opened_wall_ms);
         session.retries = Retries::up_to(sequence);
         self.state.sessions.insert(id, session, deadline_ms);
+        Ok(())
+    }
+
+    fn opener(&mut self, id: SessionId, opener: Opener) -> Result<(), String> {
+        let session = self.state.sessions.get_mut(id).ok_or_else(|| unknown(id))?;
+        if self.state.level < LEVEL_OWNERS || !session.principal.is_empty() || session.opener.is_some() {
+            return Err(format!("session {id} has two owners, or an opener below its level"));
+        }
+        session.opener = Some(opener);
         Ok(())
     }
 

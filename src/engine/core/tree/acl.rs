@@ -34,10 +34,15 @@ pub enum Identity {
     Named(String),
     /// A caller that is allowed everything, regardless of ACLs.
     Superuser,
+    /// The SASL user `super`. As in ZooKeeper, it matches every `sasl:` name. From level 7 on.
+    SaslSuper,
 }
 
 impl Identity {
     fn includes(&self, caller: &Self) -> bool {
+        if let (Self::Named(name), Self::SaslSuper) = (self, caller) {
+            return name.starts_with("sasl:");
+        }
         let (Self::Network(network, bits), Self::Network(address, _)) = (self, caller) else { return self == caller };
         let (common, all) = match (network, address) {
             (IpAddr::V4(one), IpAddr::V4(other)) => ((one.to_bits() ^ other.to_bits()).leading_zeros(), u32::BITS),

@@ -63,6 +63,7 @@ impl Digest {
         match identity {
             Identity::Anyone => self.tag(0),
             Identity::Superuser => self.tag(4),
+            Identity::SaslSuper => self.tag(5),
             Identity::Named(name) => self.tag(1).bytes(name.as_bytes()),
             Identity::Network(IpAddr::V4(address), bits) => self.tag(2).bytes(&address.octets()).bytes(bits.as_slice()),
             Identity::Network(IpAddr::V6(address), bits) => self.tag(3).bytes(&address.octets()).bytes(bits.as_slice()),

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::acl::Acl;
+use super::acl::{Acl, permission::READ};
 use super::command::{Lifetime, Stat};
 use super::path::{ROOT_KEY, key_of};
 use super::records::{Counted, NodeRecord};
@@ -11,6 +11,9 @@ use crate::keyspace::PackedVersion;
 use crate::keyspace::span::below;
 use crate::refusal::Refusal;
 use crate::state::{Query, State};
+
+/// The name of a deeper node never counts as public, so that ending a session stays cheap.
+const PUBLIC_DEPTH_MAX: usize = 32;
 
 /// Reads the node at this path. Answer: `Option<NodeView>`.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,13 @@ impl Query for Node<'_> {
 }
 
 impl State {
+    /// Whether the ACLs of all nodes above this key let anyone list their children.
+    pub fn is_name_public(&self, key: &[u8]) -> bool {
+        let ancestors = (0..key.len()).filter(|end| key[*end] == b'/').map(|end| &key[..end]);
+        let is_open = |ancestor| self.nodes.get(ancestor).is_none_or(|node| node.record.acl.allows(&[], READ));
+        ancestors.enumerate().all(|(depth, ancestor)| depth < PUBLIC_DEPTH_MAX && is_open(ancestor))
+    }
+
     /// Assembles a node from its key and its record.
     pub(crate) fn node(&self, key: &[u8]) -> Option<NodeView> {
         let is_root = key == ROOT_KEY;

@@ -5,12 +5,13 @@
 use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
-    Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request,
+    Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Opener, Put, PutClaim, Refusal, Reply, Request,
     RequestId, SessionId, SessionKind, State, Txn, WriteId, Writer,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
     query::Stats,
     snapshot::Record,
+    tree::{Identity, Tree},
 };
 use ringfence_proto::peer;
 
@@ -159,6 +160,31 @@ fn level_6() {
     assert!(state.records().any(is_author) && !state.backup_records().any(is_author));
     assert!(state.records().any(is_new) && !state.backup_records().any(is_new));
     assert_eq!(state.backup_level(), 4);
+}
+
+/// The golden files of this level are recorded at its release.
+#[test]
+fn level_7() {
+    let open = |id, opener| Command::OpenSession(OpenSession { opener: Some(opener), ..OpenSession::new(id, 500, "") });
+    let commands = [
+        Command::RaiseLevel { level: 7 },
+        open(SessionId(8), Opener::Anonymous),
+        open(SessionId(9), Opener::Machine),
+        Command::Tree(Tree { ids: vec![Identity::SaslSuper], ..Tree::default() }),
+    ];
+    let (mut state, requests) = (state(), commands.map(Request::from));
+    assert!(requests[1..].iter().all(|request| request.level() == 7));
+    for request in &requests {
+        assert_eq!(&ringfence_codec::request_from(codec::request_to(request)).unwrap(), request);
+    }
+    state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.to_vec() });
+
+    let records: Vec<_> = state.records().map(Result::unwrap).collect();
+    let decoded =
+        records.iter().map(|it| ringfence_codec::record_from(ringfence_codec::record_to(it.clone())).unwrap());
+    assert!(State::restore(decoded).unwrap().records().map(Result::unwrap).eq(records));
+    let is_opener = |record| matches!(record, Ok(Record::Opener(..)));
+    assert!(state.records().any(is_opener) && !state.backup_records().any(is_opener));
 }
 
 fn check_log(level: u32, requests: &[Request]) {

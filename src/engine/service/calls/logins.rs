@@ -11,12 +11,15 @@ use ringfence_core::{
 use crate::{
     Service, ServiceError,
     access::{
-        authorization::Principal,
+        authorization::{Need, Principal},
         identity::{TOKEN_LIFE_MAX, passwords, tokens},
     },
     errors::Result,
     telemetry::trace::Trace,
 };
+
+/// Returns a user as it should be, from the present users and roles.
+pub type EditUser<'a> = dyn Fn(&AccessAnswer) -> Result<User, Refusal> + Send + Sync + 'a;
 
 impl Service {
     /// Checks a user's password, and returns a token that is valid for `life`.
@@ -54,14 +57,41 @@ impl Service {
         const CHANGE_LIFE: Duration = Duration::from_secs(60);
         let token = self.login(user.clone(), present, CHANGE_LIFE).await?;
         let own = self.for_principal(self.identities().identify(Some(&token), None).in_trace(self.principal().trace()));
-        let password = self.password_record(new).await?;
-        let change = |access: &AccessAnswer| {
+        let unchanged = |access: &AccessAnswer| {
             let found = access.users.iter().find(|known| known.name == user);
-            let mut changed = found.ok_or_else(|| Refusal::UserUnknown(user.clone()))?.as_ref().clone();
-            changed.password = password.clone();
-            Ok(AccessChange::PutUser(changed))
+            found.map(|found| User::clone(found)).ok_or_else(|| Refusal::UserUnknown(user.clone()))
         };
-        own.change_rules(Vec::new(), &change).await
+        own.put_password(Vec::new(), &user, new, &unchanged).await
+    }
+
+    /// Makes this a user's only password, and returns the rules' new revision. `edit` returns the
+    /// user's other fields. If the user has this password already, the logins with it go on.
+    ///
+    /// # Errors
+    /// As [`Service::change_access`] and [`Service::password_record`].
+    pub async fn set_password(&self, user: &str, password: String, edit: &EditUser<'_>) -> Result<u64> {
+        self.member().catch_up().await?;
+        self.administer().await?;
+        self.put_password(vec![Need::Admin], user, password, edit).await
+    }
+
+    async fn put_password(&self, needs: Vec<Need>, user: &str, password: String, edit: &EditUser<'_>) -> Result<u64> {
+        let passwords = || self.member().replica.read(&PasswordsOf(user)).unwrap_or_default();
+        // Logins belong to a record, and a new record has a new salt.
+        let record = match self.find_password(user, &password).await? {
+            Some((known, _)) => known.password,
+            None => self.password_record(password).await?,
+        };
+        let put = |access: &AccessAnswer| Ok(AccessChange::PutUser(User { password: record.clone(), ..edit(access)? }));
+        let revision = self.change_rules(needs.clone(), &put).await?;
+        // A put keeps the old password if the present one stays.
+        self.member().catch_up().await?;
+        match &passwords()[..] {
+            [present, _] if *present == record => {
+                self.change_rules(needs, &|_| Ok(AccessChange::RetirePassword(user.to_owned()))).await
+            }
+            _ => Ok(revision),
+        }
     }
 
     /// Gives a user a new password, and keeps the present one valid until it is retired. Returns
@@ -117,23 +147,34 @@ impl Service {
         password: String,
         trace: Option<Trace>,
     ) -> Result<(User, Arc<passwords::Password>)> {
-        // Treat an unknown user as a user with an empty name. This keeps the given name out of the
-        // audit trail, where it doesn't belong because it may be a password typed into the wrong
-        // field. It also makes the refusal take as long as for a wrong password.
-        let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
-        let records = self.member().replica.read(&PasswordsOf(&user)).unwrap_or_else(|_| vec![Bytes::new()]);
-        let user = self.member().replica.read(&UserNamed(user)).unwrap_or_else(nobody);
-        let mut tried = records.into_iter().map(|password| User { password, ..User::clone(&user) }).collect::<Vec<_>>();
-        // The instances that still have the old password needn't pay for a wrong guess at the new.
-        tried.sort_by_cached_key(|user| !self.identities().logins.remembers(user, &password));
-        for user in tried {
-            if let Some(password) = self.identities().logins.open(&user, password.clone()).await? {
-                return Ok((user, password));
-            }
+        let member = self.member();
+        if let Some((user, password)) = self.find_password(&user, &password).await? {
+            member.history.passwords.note(&member.replica, &user.name, user.password.clone());
+            return Ok((user, password));
         }
+        // An unknown name stays out of the audit trail, because it may be a password that was typed
+        // into the wrong field.
+        let name = member.replica.read(&UserNamed(user)).map(|user| user.name.clone()).unwrap_or_default();
         let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
-        let caller = Principal::named(&*user.name).at(self.principal().origin()).in_trace(trace);
+        let caller = Principal::named(name).at(self.principal().origin()).in_trace(trace);
         self.audit().record_refusal(&caller, &wrong);
         Err(wrong)
+    }
+
+    /// Like `check_password`, but a wrong password is neither an error nor audited.
+    async fn find_password(&self, user: &str, password: &str) -> Result<Option<(User, Arc<passwords::Password>)>> {
+        // An unknown user gets an empty record, so that it takes as long as a wrong password.
+        let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
+        let records = self.member().replica.read(&PasswordsOf(user)).unwrap_or_else(|_| vec![Bytes::new()]);
+        let user = self.member().replica.read(&UserNamed(user.to_owned())).unwrap_or_else(nobody);
+        let mut tried = records.into_iter().map(|password| User { password, ..User::clone(&user) }).collect::<Vec<_>>();
+        // The instances that still have the old password needn't pay for a wrong guess at the new.
+        tried.sort_by_cached_key(|user| !self.identities().logins.remembers(user, password));
+        for user in tried {
+            if let Some(password) = self.identities().logins.open(&user, password.to_owned()).await? {
+                return Ok(Some((user, password)));
+            }
+        }
+        Ok(None)
     }
 }

@@ -130,6 +130,7 @@ impl Service {
         let (member, mut attempts) = (self.member(), 0);
         Box::pin(async move {
             self.taking_part().await?;
+            self.note_password_use();
             loop {
                 let entered = member.confirm(|| authorization::enter(&member.replica, &self.principal)).await;
                 let rules = self.audited(entered)?;
@@ -349,6 +350,7 @@ impl Service {
 
     /// Counts one request against the caller's rate.
     pub fn count_request(&self) -> Result<()> {
+        self.note_password_use();
         if self.counts { self.quotas().request(&self.principal) } else { Ok(()) }
     }
 

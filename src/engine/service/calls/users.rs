@@ -60,6 +60,18 @@ impl Service {
         Ok((access, header))
     }
 
+    /// Resolves when rules are enforced, and the caller's user no longer has the password that the
+    /// caller logged in with.
+    pub fn password_ended(&self) -> BoxFuture<'static, ()> {
+        let (replica, principal) = (self.member().replica.clone(), self.principal().clone());
+        let mut rules_changed = self.member().hub.rules();
+        Box::pin(async move {
+            while !(replica.rules().enforced && principal.has_lost_password(&replica)) {
+                rules_changed.raised().await;
+            }
+        })
+    }
+
     /// Whether rules are enforced. A member that has just started may have to ask the leader.
     pub async fn enforces_rules(&self) -> Result<bool> {
         if !self.member().replica.rules().enforced {

@@ -182,7 +182,7 @@ impl Service {
         let (member, principal) = (self.member(), self.principal());
         authorization::check(member, principal, &Need::Lock(Span::Key(claim.name.clone()))).ok()?;
         let (_, state) = member.replica.state();
-        let is_own = *state.read(&SessionOwner(claim.session)).ok()?.principal == *principal.name();
+        let is_own = authorization::has_opened(principal, &state.read(&SessionOwner(claim.session)).ok()?);
         let key = state.read(&Session(claim.session)).ok()?.keys.pop()?;
         let found = state.read(&ClaimByKey { key }).ok()??;
         let is_same = (&found.name, &found.suffix, found.mode) == (&claim.name, &claim.suffix, claim.mode);

@@ -35,7 +35,7 @@ pub struct Permissions {
     /// The lock names whose owners and waiters the caller may see.
     pub(super) see: KeySet,
     /// Like `read`, but with the ZooKeeper nodes whose values only their ACLs may show. The caller
-    /// may see who holds them.
+    /// may see who holds them, unless an ACL hides their names.
     pub(super) listed: KeySet,
     user: String,
 }

@@ -111,7 +111,8 @@ fn present_below(service: &Service, visible: &Visible, wanted: &LockHistoryReque
 
 fn present_node(service: &Service, node: LockKey) -> RecordedHold {
     let holder = held_by(service, SessionId(node.session_id), node.session_owner, node.value.as_bytes());
-    RecordedHold { name: node.key, token: node.token, granted_wall_ms: node.since_wall_ms, ..holder }
+    let is_public_node = service.member().replica.state().1.is_name_public(&node.key);
+    RecordedHold { name: node.key, is_public_node, token: node.token, granted_wall_ms: node.since_wall_ms, ..holder }
 }
 
 fn held_by(service: &Service, id: SessionId, session_owner: String, value: &[u8]) -> RecordedHold {
@@ -166,7 +167,8 @@ fn restrict(search: &mut HoldSearch, service: &Service) -> Result<()> {
         |set: KeySet| set.spans().map(|span| span.edges()).map(|(start, end)| NameRange { start, end }).collect();
     let permissions = service.permissions()?;
     search.visible = ranges(permissions.see);
-    search.readable = ranges(permissions.listed);
+    search.readable = ranges(permissions.read);
+    search.listed = ranges(permissions.listed);
     Ok(())
 }
 

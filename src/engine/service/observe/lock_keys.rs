@@ -9,7 +9,11 @@ use ringfence_core::{
 };
 use ringfence_proto::v1::{LockKey, LockKeysResponse};
 
-use super::{caller_view::Visible, description::text_of, losses::search::node_key};
+use super::{
+    caller_view::{Permissions, Visible},
+    description::text_of,
+    losses::search::node_key,
+};
 use crate::{
     calls::{
         fresh_clock::FreshClock,
@@ -54,7 +58,7 @@ pub fn find(visible: &Visible, name: &[u8], limit: usize) -> LockKeysResponse {
     let is_redis = node.is_none();
     let mut found = Vec::new();
     let mut partial = false;
-    let listed = &visible.permissions().listed;
+    let Permissions { listed, read, .. } = visible.permissions();
     let keys = |span: &Span| listed.within(span).flat_map(|span| visible.state.keys_in(&span));
     for key in node.into_iter().chain(redis_keys(name)) {
         let below = Span::Prefix([key.strip_suffix(b"/").unwrap_or(&key), b"/"].concat().into());
@@ -66,6 +70,9 @@ pub fn find(visible: &Visible, name: &[u8], limit: usize) -> LockKeysResponse {
         };
         found.extend(keys(&own).chain(keys(&below).filter(|it| it.key != key)).filter(may_lock));
     }
+    let all = found.len();
+    found.retain(|it| read.contains(it.key) || visible.state.is_name_public(it.key));
+    partial |= found.len() < all;
     found.sort_by_key(|version| version.create_revision);
     let mut bytes = 0;
     let fitting = found.iter().take(limit).take_while(|version| {

@@ -8,5 +8,6 @@ pub mod lock_history;
 pub mod lock_keys;
 pub mod longest_waits;
 mod losses;
+pub mod password_uses;
 pub mod timeline;
 pub mod top;

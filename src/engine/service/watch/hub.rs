@@ -47,6 +47,7 @@ pub struct Hub {
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
+    rule_changes: Signals,
     pub(crate) probation: Probation,
     /// The revision of the access rules for which watches and waiters were last woken.
     rules: AtomicU64,
@@ -110,6 +111,7 @@ impl Hub {
             claims: Signals::default(),
             queues: Signals::default(),
             queue_orders: Signals::default(),
+            rule_changes: Signals::default(),
             probation: Probation::default(),
             rules: AtomicU64::default(),
         });
@@ -142,6 +144,11 @@ impl Hub {
     /// a call joins it while it waits.
     pub fn claim(&self, key: Bytes) -> Signal {
         self.claims.listen(key)
+    }
+
+    /// Returns a signal that is raised when the access rules change.
+    pub fn rules(&self) -> Signal {
+        self.rule_changes.listen(Bytes::new())
     }
 
     /// Returns a signal that is raised when a queue's owners, or the owners' values, change.
@@ -223,6 +230,7 @@ impl Hub {
         self.claims.raise_all();
         self.queues.raise_all();
         self.queue_orders.raise_all();
+        self.rule_changes.raise_all();
     }
 
     /// Handles an installed snapshot. The changes that the snapshot contains were never published,

@@ -38,11 +38,15 @@ fn begin() -> Server {
 /// bytes, so a pipeline would save nothing there.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
+    let members = cluster.members.clone();
     let pipeline = move |Frontend { service }| {
         let cluster = cluster.clone().asked(service.clone());
         PipelineServer::new(Pipeline::new(&service, cluster)).max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
     };
-    let access = |caller: Frontend| AccessServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let access = move |Frontend { service }| {
+        let access = crate::access::Access { service, members: members.clone() };
+        AccessServer::new(access).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    };
     routes.add_service(served(service, pipeline)).add_service(served(service, access))
 }
 

@@ -42,6 +42,7 @@ impl Connection<'_> {
                 // that client, and be lost.
                 _ = poll_fn(|context| self.socket.poll_closed(context)) => return Err(Failure::Close),
                 _ = &mut self.leaving => return Err(Failure::Close),
+                () = &mut self.password_ended => return Err(Failure::Close),
                 () = &mut expired => return Ok(Reply::NilArray),
                 chance = waiter.next_chance(&self.service, &shared.executor.replica) => chance?,
             }

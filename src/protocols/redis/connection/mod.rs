@@ -11,7 +11,7 @@ mod subscriptions;
 mod transactions;
 
 use std::{
-    future::poll_fn,
+    future::{pending, poll_fn},
     pin::pin,
     sync::{Arc, atomic::Ordering},
     task::Poll,
@@ -83,6 +83,9 @@ struct Connection<'a> {
     service: Service,
     /// Resolves when the member loses its quorum.
     leaving: BoxFuture<'static, Leaving>,
+    /// Resolves when the password of the connection's login ends. An idle connection closes at
+    /// once, because many clients don't repeat a command that finds its connection closed.
+    password_ended: BoxFuture<'static, ()>,
     /// `None` if connections may idle for ever.
     idle: Option<IdleTimer>,
     /// The client has sent a command that Sentinel clients send.
@@ -112,6 +115,7 @@ impl<'a> Connection<'a> {
             id: shared.last_client_id.fetch_add(1, Ordering::Relaxed) + 1,
             first_service: service.clone(),
             leaving: service.leaving(),
+            password_ended: Box::pin(pending()),
             idle: (shared.settings.idle_ms > 0).then(|| IdleTimer::new(Duration::from_millis(shared.settings.idle_ms))),
             service,
             pipeline: Pipeline::default(),
@@ -172,7 +176,7 @@ impl<'a> Connection<'a> {
     async fn exchange(&mut self, waits: bool) -> Result<(), Closed> {
         self.idle.iter_mut().for_each(IdleTimer::restart);
         let exchanged = poll_fn(|context| {
-            if self.leaving.poll_unpin(context).is_ready() {
+            if self.leaving.poll_unpin(context).is_ready() || self.password_ended.poll_unpin(context).is_ready() {
                 return Poll::Ready(Err(Closed));
             }
             let messages = self.subscriptions.poll_next(context)?;
@@ -379,6 +383,7 @@ impl<'a> Connection<'a> {
 
     fn act_as(&mut self, service: Service) {
         self.socket.meter = service.meter().clone();
+        self.password_ended = service.password_ended();
         self.service = service;
     }
 }

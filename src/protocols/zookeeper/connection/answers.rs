@@ -158,6 +158,7 @@ impl Connection<'_> {
     /// SASL login.
     fn log_in(&mut self, request: &Request) -> Result<(), Closed> {
         let (settings, log, address) = (&self.frontend.settings.logins, &self.frontend.log, self.client.address);
+        let level = self.frontend.replica.level();
         let answer = match request {
             // Close without a reply, so that the client tries its other hosts.
             Request::Auth { scheme, credentials } if scheme == "ensemble" && !settings.is_ensemble(credentials) => {
@@ -175,10 +176,12 @@ impl Connection<'_> {
                 }
                 Err(refused) => Err(log.refused(address, &refused)),
             },
-            Request::Sasl { token } => self.login.sasl(token, settings).map(Response::Token).map_err(|failure| {
-                log.failed_login(address, failure);
-                code::AUTH_FAILED
-            }),
+            Request::Sasl { token } => {
+                self.login.sasl(token, settings, level).map(Response::Token).map_err(|failure| {
+                    log.failed_login(address, failure);
+                    code::AUTH_FAILED
+                })
+            }
             _ => Err(code::UNIMPLEMENTED),
         };
         self.queue.set_head(Stage::Done(0, answer));

@@ -80,6 +80,8 @@ pub struct User {
     pub has_password: bool,
     /// True if the user's former password still counts; see [`Access::add_password`].
     pub has_old_password: bool,
+    /// The last known login or request with that password, in milliseconds since 1970.
+    pub old_password_used_wall_ms: Option<u64>,
 }
 
 /// The access rules.
@@ -92,6 +94,9 @@ pub struct AccessState {
     pub users: Vec<User>,
     /// The roles, sorted by name.
     pub roles: Vec<Role>,
+    /// The members know all uses of old passwords from this time on, in milliseconds since 1970.
+    /// `None` if a member didn't report its uses, or if no user has an old password.
+    pub uses_since_wall_ms: Option<u64>,
 }
 
 /// The client's identity, as the cluster sees it.
@@ -159,14 +164,16 @@ impl Access {
     /// Refusal `FORBIDDEN` unless the caller is an admin.
     pub async fn show(&self) -> Result<AccessState> {
         let answer = self.client.call(self.client.read("users and roles"), v1::AccessShowRequest {}).await?.body;
+        let known = |wall_ms: u64| (wall_ms > 0).then_some(wall_ms);
         let user = |user: v1::AccessUser| {
-            let v1::AccessUser { name, roles, has_password, has_old_password } = user;
-            User { name, roles, has_password, has_old_password }
+            let v1::AccessUser { name, roles, has_password, has_old_password, old_password_used_wall_ms: used } = user;
+            User { name, roles, has_password, has_old_password, old_password_used_wall_ms: known(used) }
         };
         Ok(AccessState {
             enforced: answer.enforced,
             users: answer.users.into_iter().map(user).collect(),
             roles: answer.roles.into_iter().map(Role::from).collect(),
+            uses_since_wall_ms: known(answer.uses_since_wall_ms),
         })
     }
 
@@ -196,7 +203,7 @@ impl Access {
         self.change("change roles", request).await
     }
 
-    /// Changes or removes a user's password. This invalidates the user's tokens.
+    /// Changes or removes a user's password. This invalidates the tokens of other passwords.
     ///
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`.

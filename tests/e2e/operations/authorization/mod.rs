@@ -24,7 +24,6 @@ use ringfence_tls::Source;
 use ringfence_zookeeper_wire::flags::PERSISTENT;
 
 use self::{operation::Operation, protocols::Caller};
-use super::logins::by;
 
 /// The number of random roles.
 const ROLES: usize = 20;
@@ -253,20 +252,23 @@ async fn every_api_needs_the_right_on_all_keys_to_get_past_an_acl() {
 }
 
 #[tokio::test]
-async fn every_api_needs_the_rights_on_all_that_a_session_without_an_owner_holds_to_close_it() {
+async fn every_api_needs_the_rights_on_all_that_an_anonymous_session_holds_to_close_it() {
     let cluster = TestCluster::start(1).await;
     let (admin, callers) = anonymous_callers(&cluster).await;
-    let machine = std::fs::read_to_string(cluster.node(1).data().join(".machine-token")).unwrap();
-    let (machine, mut raw) = (machine.trim(), cluster.raw(1));
-    for (lock, write) in [(false, false), (true, false), (false, true), (true, true)] {
-        let rules =
-            vec![Rule { keys: Keys::Prefix("".into()), rights: Rights { read: true, write, lock, admin: false } }];
+    let mut raw = cluster.raw(1);
+    let allow = async |rights| {
+        let rules = vec![Rule { keys: Keys::Prefix("".into()), rights }];
         admin.access().put_role(Role { name: ROLE.to_owned(), rules: rules.clone() }).await.unwrap();
+        rules
+    };
+    for (lock, write) in [(false, false), (true, false), (false, true), (true, true)] {
         for caller in &callers {
+            allow(Rights::ALL).await;
             let open = v1::SessionOpenRequest { ttl_ms: 600_000, ..Default::default() };
-            let session_id = raw.session.open(by(machine, open)).await.unwrap().into_inner().session_id;
-            raw.lock.try_acquire(by(machine, try_acquire(HELD_LOCK, session_id))).await.unwrap();
-            raw.kv.put(by(machine, v1::PutRequest { session_id, ..put(HELD_KEY, "v") })).await.unwrap();
+            let session_id = raw.session.open(open).await.unwrap().into_inner().session_id;
+            raw.lock.try_acquire(try_acquire(HELD_LOCK, session_id)).await.unwrap();
+            raw.kv.put(v1::PutRequest { session_id, ..put(HELD_KEY, "v") }).await.unwrap();
+            let rules = allow(Rights { read: true, write, lock, admin: false }).await;
             let ask = Operation::CloseSession(session_id);
             let expected = model(&rules, &ask);
             assert_eq!(caller.ask(&ask).await, Some(expected), "{caller} {rules:?}");

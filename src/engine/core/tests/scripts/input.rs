@@ -10,7 +10,7 @@ use ringfence_core::query::{
     Session, Sessions, Sort, Stats,
 };
 use ringfence_core::{
-    Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
+    Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Opener, Put, PutClaim, PutEnd, Relation, Request,
     RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which, WriteId, Writer,
 };
 
@@ -104,13 +104,14 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
             let password = bytes(args.take_key("password").unwrap_or_default());
             let connection = key_number(args, "connection")?.unwrap_or(0);
             let id = SessionId(number(args)?);
-            let [lease, attached] = flags(args, ["lease", "attached"])?;
+            let [lease, attached, anonymous, machine] = flags(args, ["lease", "attached", "anonymous", "machine"])?;
+            let opener = anonymous.then_some(Opener::Anonymous).or(machine.then_some(Opener::Machine));
             let kind = match (lease, attached) {
                 (true, _) => SessionKind::Lease,
                 (_, true) => SessionKind::Attached,
                 _ => SessionKind::Own,
             };
-            Command::OpenSession(OpenSession { id, ttl_ms, owner, principal, kind, password, connection })
+            Command::OpenSession(OpenSession { id, ttl_ms, owner, principal, opener, kind, password, connection })
         }
         "renew" => {
             let ids: Result<Vec<u64>, _> = std::iter::from_fn(|| args.next_pos()).map(str::parse).collect();

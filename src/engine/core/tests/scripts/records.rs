@@ -39,6 +39,7 @@ pub fn line(record: &Record) -> String {
             session.sequence,
             guard(&session.principal, session.kind, session.connection)
         ),
+        Record::Opener(id, opener) => format!("opener: {opener:?} of session {}", id.0),
         Record::Remembered(remembered) => {
             let result = if remembered.result.is_ok() { "a reply" } else { "a refusal" };
             format!("remembered: {result} to {} of session {}", remembered.sequence, remembered.session.0)

@@ -265,6 +265,7 @@ mod tests {
                 revision: 2,
                 ending,
                 outcome: outcome.map(Into::into),
+                is_public_node: false,
             };
             assert_eq!(remark(&hold).as_deref(), expected);
         }

@@ -14,11 +14,13 @@
 //!   the owner can bind keys to a lease concurrently. It may be that neither can write the other's
 //!   key, and then only the owner can renew the lease.
 //!
-//! Every lease has an owner, unless it was opened before any role existed.
+//! Only its owner and an admin may renew or revoke a lease without keys. The state machine has the
+//! rules for a lease without an owner.
 
 use ringfence_core::{
-    Claim, Command, Op, Put, Refusal, Request, SessionId, SessionKind, Span, State, Txn,
-    access::{ActsFor, GrantsOf, SessionOwner, SessionOwnerAnswer},
+    Claim, Command, Op, OpenSession, Opener, Put, Refusal, Request, SessionId, SessionKind, Span, State, Txn,
+    access::{ActsFor, GrantsOf, InForceAnswer, MayUse, SessionOwner, SessionOwnerAnswer},
+    levels::LEVEL_OWNERS,
     query::{Query, Session, SessionView, Sessions},
 };
 
@@ -27,6 +29,31 @@ use crate::{
     errors::{Result, ServiceError},
     member::Member,
 };
+
+/// Begins the description of a lease that an import opens for etcd's clients.
+pub const IMPORTED: &str = "imported ";
+
+/// Makes the caller the owner of the session that it opens.
+pub(super) fn name_owner(member: &Member, principal: &Principal, opened: &mut OpenSession, now: InForceAnswer) {
+    // An imported lease gets no owner, or its real client couldn't renew it while it has no keys.
+    let is_imported = opened.kind == SessionKind::Lease && opened.owner.starts_with(IMPORTED);
+    if is_imported && (!now.enforced || principal.has(&member.replica, &Need::Admin)) {
+        return;
+    }
+    if now.rules > 0 {
+        principal.name().clone_into(&mut opened.principal);
+    }
+    if member.replica.level() >= LEVEL_OWNERS && principal.name().is_empty() && opened.kind != SessionKind::Attached {
+        let anonymous = now.enforced.then_some(Opener::Anonymous);
+        opened.opener = if principal.has_the_machine() { Some(Opener::Machine) } else { anonymous };
+    }
+}
+
+/// Whether the session was opened under the caller's name. The anonymous user and the machine token
+/// both lack one.
+pub(crate) fn has_opened(principal: &Principal, session: &SessionOwnerAnswer) -> bool {
+    *session.principal == *principal.name() && (!session.is_machine || principal.has_the_machine())
+}
 
 /// The key or claim that a request binds to a session.
 #[derive(Clone, Copy)]
@@ -117,8 +144,7 @@ fn names_only_own(member: &Member, principal: &Principal, request: &Request) -> 
 /// Whether the caller owns the session. If the anonymous user has a role, every anonymous client
 /// counts as the owner of all anonymously opened sessions.
 fn owns(member: &Member, principal: &Principal, session: &SessionOwnerAnswer) -> bool {
-    *session.principal == *principal.name()
-        && (!principal.name().is_empty() || principal.has(&member.replica, &Need::Login))
+    has_opened(principal, session) && (!principal.name().is_empty() || principal.has(&member.replica, &Need::Login))
 }
 
 fn may_act_for(member: &Member, principal: &Principal, state: &State, id: SessionId, binds: Binds<'_>) -> Result<()> {
@@ -139,7 +165,7 @@ fn may_act_for(member: &Member, principal: &Principal, state: &State, id: Sessio
     if takes_it_away { Err(Refusal::SessionForeign(id).into()) } else { Ok(()) }
 }
 
-/// Checks that the caller may use this lease, for example to renew it.
+/// Checks that the caller may use this lease. Renewing or revoking an empty one takes more.
 fn may_use(
     member: &Member,
     principal: &Principal,
@@ -152,7 +178,8 @@ fn may_use(
     }
     // Anonymous clients may use only leases that were opened anonymously.
     let is_shared = !principal.name().is_empty() || lease.principal.is_empty();
-    if is_shared && acts_for(state, principal.name(), id) { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) }
+    let may_use = || state.read(&MayUse(ActsFor { principal: principal.name(), session: id })) == Ok(true);
+    if is_shared && may_use() { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) }
 }
 
 /// If rules are enforced, checks that the caller may renew these sessions. An expired login token
@@ -196,12 +223,18 @@ fn may_renew_one(member: &Member, principal: &Principal, state: &State, id: Sess
     let name = principal.name();
     if name.is_empty() {
         let session = state.read(&SessionOwner(id)).ok()?;
-        if is_lease(&session) {
-            return Some(may_use(member, principal, state, id, &session));
+        if is_lease(&session)
+            && let Err(error) = may_use(member, principal, state, id, &session)
+        {
+            return Some(Err(error));
         }
     }
-    let acts = state.read(&ActsFor { principal: name, session: id }).ok()?;
-    Some(if acts { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) })
+    if state.read(&ActsFor { principal: name, session: id }).ok()? {
+        return Some(Ok(()));
+    }
+    // A client reads its token's file again when it learns that the token is invalid, as the
+    // machine token is after its member's restart.
+    Some(principal.check_despite_expiry(&member.replica).and(Err(Refusal::SessionForeign(id).into())))
 }
 
 fn is_lease(session: &SessionOwnerAnswer) -> bool {

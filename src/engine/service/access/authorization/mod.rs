@@ -37,13 +37,13 @@ use ringfence_core::{
 
 pub use self::{
     lasting::Lasting,
-    leases::{SessionIds, SessionTerm, SessionTermAnswer},
+    leases::{IMPORTED, SessionIds, SessionTerm, SessionTermAnswer},
     needs::{Guarded, Need},
     ports::Audience,
     principal::{Principal, Proof, Recheck, Rejection},
 };
 pub(crate) use self::{
-    leases::{allow_renewal, find_attached},
+    leases::{allow_renewal, find_attached, has_opened},
     needs::{everything, tree_keys},
     ports::enter,
     principal::{Origin, has_tree},
@@ -80,7 +80,9 @@ pub(crate) async fn allow(member: &Member, principal: &Principal, request: &mut 
     }
     let mut allowed = Request { writer: writer(member, principal), ..request.clone() };
     match &mut allowed.command {
-        Command::OpenSession(opened) if has_rules => opened.principal = principal.name().to_owned(),
+        Command::OpenSession(opened) => {
+            leases::name_owner(member, principal, opened, InForceAnswer { rules, enforced })
+        }
         Command::Txn(txn) if enforced => spare_claims(member, principal, txn),
         _ => {}
     }

@@ -1,7 +1,15 @@
 //! The caller of a request.
 
-use std::{borrow::Cow, net::IpAddr, sync::Arc};
+use std::{
+    borrow::Cow,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
+use bytes::Bytes;
 use parking_lot::RwLock;
 use ringfence_core::{
     access::{Grants, GrantsOf, HasUsers, PasswordsOf},
@@ -65,6 +73,8 @@ struct Identity {
     leeway: u64,
     proof: Option<Proof>,
     recheck: Option<Recheck>,
+    /// The second in which a use of the password was last reported.
+    reported: AtomicU64,
     cached_grants: RwLock<Arc<CachedGrants>>,
 }
 
@@ -72,7 +82,8 @@ struct Identity {
 #[derive(Default)]
 struct CachedGrants {
     grants: Grants,
-    disproved: bool,
+    /// The record of the password that the caller logged in with, while the user has it.
+    password: Option<Bytes>,
     /// The caller logged in with a password, and that user has since been deleted.
     deleted: bool,
 }
@@ -185,11 +196,11 @@ impl Principal {
     /// Checks all of the caller's credentials but their age.
     pub(crate) fn check_despite_expiry(&self, replica: &Replica) -> Result<(), ServiceError> {
         let unidentified = |why| Err(ServiceError::Unidentified(why));
-        let Identity { rejected, proof, recheck, .. } = &*self.identity;
+        let Identity { rejected, recheck, .. } = &*self.identity;
         if let Some(why) = rejected {
             return unidentified(why.clone());
         }
-        if proof.is_some() && self.cached_grants(replica).disproved {
+        if self.has_lost_password(replica) {
             return unidentified(
                 "the token is no longer valid: the user's password has changed, or the user was deleted".into(),
             );
@@ -231,6 +242,19 @@ impl Principal {
         self.identity.proof.is_some() && self.cached_grants(replica).deleted
     }
 
+    /// Whether the caller logged in with a password that its user no longer has.
+    pub(crate) fn has_lost_password(&self, replica: &Replica) -> bool {
+        self.identity.proof.is_some() && self.cached_grants(replica).password.is_none()
+    }
+
+    /// Returns the record of the password that the caller logged in with, at most once a second.
+    pub(crate) fn password_to_report(&self, replica: &Replica) -> Option<Bytes> {
+        let Identity { proof, reported, .. } = &*self.identity;
+        let now = proof.as_ref().map(|_| now()).filter(|now| *now != reported.load(Ordering::Relaxed))?;
+        reported.store(now, Ordering::Relaxed);
+        self.cached_grants(replica).password.clone()
+    }
+
     pub(crate) fn is_admin(&self, replica: &Replica) -> bool {
         Need::Admin.is_met(&self.cached_grants(replica).grants)
     }
@@ -251,13 +275,13 @@ impl Principal {
             return cached;
         }
         let grants = replica.read(&GrantsOf(self.name())).unwrap_or_default();
-        let (mut disproved, mut deleted) = (false, false);
+        let (mut password, mut deleted) = (None, false);
         if let Some(proof) = &self.identity.proof {
             let records = replica.read(&PasswordsOf(self.name()));
             deleted = records.is_err();
-            disproved = !records.is_ok_and(|records| records.iter().any(|record| proof(record)));
+            password = records.into_iter().flatten().find(|record| proof(record));
         }
-        let cached_grants = Arc::new(CachedGrants { grants, disproved, deleted });
+        let cached_grants = Arc::new(CachedGrants { grants, password, deleted });
         // Keep the newer entry: a lookup that began earlier may finish later.
         let mut last = self.identity.cached_grants.write();
         if last.grants.rules < cached_grants.grants.rules {

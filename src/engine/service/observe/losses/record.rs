@@ -67,6 +67,7 @@ pub fn of(hold: &Hold<&[u8]>) -> RecordedHold {
         holder: description::holder(&text(hold.owner), hold.session, hold.value),
         reason: text(hold.reason),
         outcome: hold.outcome,
+        is_public_node: hold.is_public_node,
         ..RecordedHold::default()
     }
 }

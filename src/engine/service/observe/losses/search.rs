@@ -19,6 +19,7 @@ pub struct Search<'a> {
     pub wanted: &'a LockHistoryRequest,
     visible: KeySet,
     readable: KeySet,
+    listed: KeySet,
     /// The node that the wanted name stands for.
     pub node: Option<Bytes>,
     before: Option<Key>,
@@ -38,6 +39,7 @@ impl<'a> Search<'a> {
             wanted,
             visible: set(&search.visible),
             readable: set(&search.readable),
+            listed: set(&search.listed),
             node: node_key(&wanted.name),
             before,
             with_waiters: search.with_waiters,
@@ -64,8 +66,11 @@ impl<'a> Search<'a> {
     }
 
     pub fn wants(&self, hold: &RecordedHold) -> bool {
-        (if record::is_node(hold) { self.wants_node(&hold.name) } else { self.wants_lock(&hold.name) })
-            && (hold.ended.is_empty() || hold.ended_wall_ms >= self.wanted.since_wall_ms)
+        (if record::is_node(hold) {
+            self.wants_node(&hold.name, hold.is_public_node)
+        } else {
+            self.wants_lock(&hold.name)
+        }) && (hold.ended.is_empty() || hold.ended_wall_ms >= self.wanted.since_wall_ms)
             && (hold.outcome.is_none() || self.wants_outcome(hold.is_success()))
             && (self.with_waiters || hold.granted_wall_ms > 0)
             && self.before.as_ref().is_none_or(|before| record::key(hold) < *before)
@@ -80,10 +85,11 @@ impl<'a> Search<'a> {
         self.wanted.name.is_empty() || rest.is_some_and(|rest| self.wanted.prefix || is_exact(rest))
     }
 
-    pub fn wants_node(&self, key: &[u8]) -> bool {
+    pub fn wants_node(&self, key: &[u8], is_public: bool) -> bool {
         let rest = self.node.as_ref().and_then(|node| key.strip_prefix(&node[..]));
         let is_too_far = self.wanted.name.ends_with(b"/") && !rest.is_none_or(is_at_or_below);
-        self.wants_rest(rest, is_at_or_below) && !is_too_far && self.readable.contains(key)
+        let may_see = || self.readable.contains(key) || (is_public && self.listed.contains(key));
+        self.wants_rest(rest, is_at_or_below) && !is_too_far && may_see()
     }
 
     /// One hold more than a page shows whether another page follows.

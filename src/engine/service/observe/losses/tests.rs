@@ -61,6 +61,7 @@ fn ask(members: &[&Member], wanted: LockHistoryRequest) -> LockHistoryResponse {
         visible: vec![NameRange::default()],
         with_waiters: false,
         readable: vec![NameRange::default()],
+        listed: Vec::new(),
     };
     combine(&search, members.iter().map(|member| member.history.find(&search)).collect())
 }

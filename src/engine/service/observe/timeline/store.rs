@@ -53,6 +53,7 @@ pub struct History {
     pub(crate) roster: Mutex<Roster>,
     pub(crate) reads: Counter,
     pub(crate) callers: Arc<crate::telemetry::callers::Ledger>,
+    pub(crate) passwords: crate::observe::password_uses::LastUses,
     pub(super) disk_total_bytes: AtomicU64,
     pub(super) stopping: AtomicBool,
     /// The last term in which the leader began a leadership transfer, and the time at which that
@@ -133,7 +134,7 @@ impl History {
         let mut found = self.incidents.lock().nodes.find(search);
         if search.node.is_some() {
             let snapshot = self.nodes.snapshot();
-            let below = snapshot.newest_first().filter(|node| search.wants_node(node.name));
+            let below = snapshot.newest_first().filter(|node| search.wants_node(node.name, node.is_public_node));
             found.holds.extend(below.filter(|it| search.wants_end(it)).map(|it| record::of(&it)));
             found.all_since_wall_ms = snapshot.since_wall_ms;
         }

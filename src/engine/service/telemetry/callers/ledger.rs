@@ -200,6 +200,7 @@ impl Book {
             window_ms: window.as_millis() as u64,
             requests: self.periods.iter().map(|period| period.requests).sum(),
             missed_requests_max: cut + self.periods.iter().map(|period| period.missed_requests_max).sum::<u64>(),
+            old_passwords: None,
         }
     }
 }

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
+use ringfence_etcd_proto::IMPORTING;
 use ringfence_etcd_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
 };
 use tokio::time::{Instant, sleep};
-use tonic::Code;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request};
 
 use super::error::ImportError;
 use super::server::Member;
@@ -77,7 +79,9 @@ impl<'a> Leases<'a> {
         if ttl <= 0 {
             return Ok(Binding::Ended);
         }
-        let refused = match self.cluster.lease().lease_grant(LeaseGrantRequest { id, ttl }).await {
+        let mut grant = Request::new(LeaseGrantRequest { id, ttl });
+        grant.metadata_mut().insert(IMPORTING, MetadataValue::from_static("1"));
+        let refused = match self.cluster.lease().lease_grant(grant).await {
             Ok(_) => None,
             Err(status) if status.message().contains("lease already exists") => None,
             Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
