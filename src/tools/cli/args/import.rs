@@ -60,8 +60,8 @@ pub struct EtcdArgs {
     /// Copy only the keys with this prefix.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
-    /// Also copy users and roles, in addition to those that the cluster already has. Passwords
-    /// aren't copied: set them with `ringfence user password`.
+    /// Also copy users and roles, without passwords: set those with `ringfence user password`.
+    /// Fails if the cluster has one of their names with other rights.
     #[arg(long)]
     pub users: bool,
     /// End the import once all keys are copied. Refused while programs still write to etcd.

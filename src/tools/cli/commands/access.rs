@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ringfence_client::{Keys, Rights, Role, Rule, User, WhoAmI};
 
+use super::names::{NewUser, refuse_taken};
 use crate::args::access::{AccessCommand, CanArgs, LoginArgs, PasswordArgs, RoleCommand, UserCommand, Verb};
 use crate::context::{Context, Done};
 use crate::output::exit;
@@ -65,9 +66,9 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
         _ if me.as_ref().is_some_and(|me| me.enforced) => Ok(()),
         (_, Some(own)) => {
             if me.as_ref().is_none_or(|me| !me.admin) {
-                match prepare_admin(context, own).await? {
-                    Some(_) => access.change_roles(own, &[ADMIN.to_owned()], &[]).await?,
-                    None => access.add_user(own, None, &[ADMIN.to_owned()]).await?,
+                match prepare_admin(context, own, |_| true).await? {
+                    (Some(_), roles) => access.change_roles(own, &roles, &[]).await?,
+                    (None, roles) => access.add_user(own, None, &roles).await?,
                 }
             }
             Ok(access.enforce(true).await?)
@@ -77,21 +78,37 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
     }
 }
 
-/// Creates the admins' role, and returns this user if it exists.
-async fn prepare_admin(context: &Context, name: &str) -> Result<Option<User>, Failure> {
-    let access = context.client.access();
-    let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
+/// Returns this user if it exists, and the roles that it needs to be an admin. Creates those roles.
+///
+/// A user with other roles may be somebody else of the same name. So it becomes an admin only if
+/// the caller proves to be that user, which `is_proven` says.
+async fn prepare_admin(
+    context: &Context,
+    name: &str,
+    is_proven: fn(&User) -> bool,
+) -> Result<(Option<User>, Vec<String>), Failure> {
+    const STEP: &str = "choose another name for the admin, or give it a role of your own first: `ringfence role put \
+                        ROLE --read '*' --write '*' --lock '*' --admin`, and `ringfence user add NAME --role ROLE`";
+    let (access, everything) = (context.client.access(), Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL });
     let known = access.show().await?;
-    if !known.roles.iter().any(|role| role.name == ADMIN && role.rules.contains(&everything)) {
-        access.put_role(Role { name: ADMIN.to_owned(), rules: vec![everything] }).await?;
+    let user = known.users.iter().find(|user| user.name == name).cloned();
+    if user.is_some() && access.can(name, everything.rights, everything.keys.clone()).await? {
+        return Ok((user, Vec::new()));
     }
-    Ok(known.users.into_iter().find(|user| user.name == name))
+    let (role, roles) = (Role { name: ADMIN.to_owned(), rules: vec![everything] }, vec![ADMIN.to_owned()]);
+    let may_be_another = user.as_ref().is_some_and(|user| !user.roles.is_empty() && !is_proven(user));
+    let admin = may_be_another.then(|| NewUser { name: name.to_owned(), roles: roles.clone() });
+    refuse_taken(&known, std::slice::from_ref(&role), admin.as_slice(), STEP)?;
+    if !known.roles.iter().any(|role| role.name == ADMIN) {
+        access.put_role(role).await?;
+    }
+    Ok((user, roles))
 }
 
 /// Makes a user with a password an admin, logs in as that user, and enforces the rules.
 async fn add_admin(context: &Context, name: &str, password: &PasswordArgs) -> Result<(), Failure> {
-    let (access, roles) = (context.client.access(), [ADMIN.to_owned()]);
-    let user = prepare_admin(context, name).await?;
+    let access = context.client.access();
+    let (user, roles) = prepare_admin(context, name, |user| user.has_password).await?;
     let has_password = user.as_ref().is_some_and(|user| user.has_password);
     let secret = read_password(password, name, !has_password)?;
     match &user {
@@ -101,7 +118,7 @@ async fn add_admin(context: &Context, name: &str, password: &PasswordArgs) -> Re
     }
     // The login comes first, so that a wrong password makes nobody an admin.
     let token = access.login(name, &secret, Duration::ZERO).await?;
-    if user.is_some() {
+    if user.is_some() && !roles.is_empty() {
         access.change_roles(name, &roles, &[]).await?;
     }
     context.client_with(&token)?.access().enforce(true).await?;
@@ -129,12 +146,7 @@ async fn confirm_admin(context: &Context, name: &str, password: &PasswordArgs) -
 pub async fn user(context: &Context, command: UserCommand) -> Done {
     let access = context.client.access();
     let (name, done) = match command {
-        UserCommand::List => {
-            let users = access.show().await?.users;
-            let table = Table { header: &["USER", "PASSWORD", "ROLES"], row: user_row };
-            context.output.rows(&users, user_object, &table, "there are no users")?;
-            return Ok(exit::DONE);
-        }
+        UserCommand::List => return super::user_list::run(context).await,
         UserCommand::Add { name, roles, password, no_password } => {
             let secret = if no_password { None } else { Some(read_password(&password, &name, true)?) };
             access.add_user(&name, secret.as_deref(), &roles).await?;
@@ -206,25 +218,6 @@ async fn change_password(
     Ok(())
 }
 
-fn user_object(user: &User) -> Object {
-    let roles = user.roles.clone();
-    Object::new()
-        .field("user", user.name.as_str())
-        .field("has_password", user.has_password)
-        .field("has_old_password", user.has_old_password)
-        .field("roles", roles)
-}
-
-fn user_row(user: &User) -> Vec<String> {
-    let name = if user.name.is_empty() { "(nobody)".to_owned() } else { escape(user.name.as_bytes()) };
-    let password = match user {
-        User { has_old_password: true, .. } => "two",
-        User { has_password: true, .. } => "yes",
-        _ => "no",
-    };
-    vec![name, password.to_owned(), escape(user.roles.join(", ").as_bytes())]
-}
-
 /// Runs a `role` subcommand.
 pub async fn role(context: &Context, command: RoleCommand) -> Done {
     let access = context.client.access();
@@ -253,7 +246,7 @@ pub async fn role(context: &Context, command: RoleCommand) -> Done {
     context.finish(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())
 }
 
-fn verbs(Rights { read, write, lock, admin }: Rights) -> Vec<&'static str> {
+pub(super) fn verbs(Rights { read, write, lock, admin }: Rights) -> Vec<&'static str> {
     let all = [(read, "read"), (write, "write"), (lock, "lock"), (admin, "admin")];
     all.into_iter().filter_map(|(has, verb)| has.then_some(verb)).collect()
 }
@@ -271,6 +264,11 @@ fn role_object(role: &Role) -> Object {
 }
 
 fn role_row(role: &Role) -> Vec<String> {
+    vec![escape(role.name.as_bytes()), allowed(role)]
+}
+
+/// Lists a role's rules for people.
+pub(super) fn allowed(role: &Role) -> String {
     let rule = |rule: &Rule| {
         let keys = match &rule.keys {
             Keys::One(key) => escape(key),
@@ -279,8 +277,7 @@ fn role_row(role: &Role) -> Vec<String> {
         };
         format!("{} {keys}", verbs(rule.rights).join(","))
     };
-    let rules: Vec<String> = role.rules.iter().map(rule).collect();
-    vec![escape(role.name.as_bytes()), rules.join("; ")]
+    role.rules.iter().map(rule).collect::<Vec<_>>().join("; ")
 }
 
 /// Parses a key, or a prefix with a trailing `*` such as `app/*`.

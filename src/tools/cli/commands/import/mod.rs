@@ -185,14 +185,15 @@ impl Import {
                 }
             }
         }
+        let users = if self.args.users { Some(access::Plan::read(etcd, &self.client).await?) } else { None };
         let mark = Mark::write(cluster, &source).await?;
         if mark.check(etcd).await.is_ok() {
             mark.remove(cluster).await?;
             return Err(Failure::usage("--from and --endpoints name the same cluster").into());
         }
         self.report.begins(etcd)?;
-        if self.args.users {
-            access::copy(etcd, cluster, &self.report).await?;
+        if let Some(users) = users {
+            users.copy(&self.client, &self.report).await?;
         } else if access::has_users(etcd).await {
             self.report.left_out("users and roles: --users copies them, without passwords, which can't be read")?;
         }
