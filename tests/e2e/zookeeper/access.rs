@@ -140,7 +140,7 @@ async fn a_client_without_a_role_gets_no_session() {
 
 #[tokio::test]
 async fn the_role_of_zookeepers_clients_gets_around_no_acl_through_another_protocol() {
-    let (cluster, mut zk) = Zk::with_cluster(cluster(1).http()).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     let admin = roles_on(&cluster, &[]).await;
     grant_anonymous(&admin, "z*").await;
     let secret = Create { acl: unreadable(), ..Create::new("/job/holder", "the secret", EPHEMERAL) };
@@ -156,7 +156,7 @@ async fn the_role_of_zookeepers_clients_gets_around_no_acl_through_another_proto
         let refusal = anonymous.fails(1, words).await;
         assert!(refusal.to_string().contains("past the ACLs"), "{words:?}: {refusal}");
     }
-    let address = cluster.node(1).http_address().unwrap();
+    let address = cluster.node(1).client_address();
     for path in ["/v1/kv/zk/job/holder", "/v1/browse/keys?prefix=zk/job/", "/v1/browse/lock?name=zk/job"] {
         let body = ringfence_harness::http::ask(address, "GET", path).await.unwrap().body;
         assert!(!body.contains("the secret"), "{path}: {body}");
@@ -199,7 +199,7 @@ async fn a_shared_acl_counts_once_per_node_towards_the_state_limit() {
 
 #[tokio::test]
 async fn no_listing_names_a_node_that_an_acl_hides() {
-    let (cluster, mut zk) = Zk::with_cluster(cluster(1).http()).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     let admin = roles_on(&cluster, &[]).await;
     grant_anonymous(&admin, "zk/*").await;
     let unlisted = acl(perms::ALL & !perms::READ, "world", "anyone");
@@ -216,7 +216,7 @@ async fn no_listing_names_a_node_that_an_acl_hides() {
             assert!(all.contains("hidden-1") && all.contains("hidden-2"), "{command}: {all}");
         }
         for page in pages {
-            let address = cluster.node(1).http_address().unwrap();
+            let address = cluster.node(1).client_address();
             let body = ringfence_harness::http::ask(address, "GET", page).await.unwrap().body;
             assert!(body.contains("shown") && !body.contains("hidden"), "{page}: {body}");
         }
