@@ -50,7 +50,7 @@ def refuses_commands(network: Network, member: Member, options: str = "") -> Non
         code, said = command(network, f"{options} {words}")
         same(f"the exit code of `{words}`, which said {said!r}", code, 1)
         contains(words, said, "trusted_network")
-        same(f"whether {said!r} advises a login, which can't help", "ringfence login" in said, False)
+        same(f"whether {said!r} advises a useless login", "ringfence login" in said, False)
     same("the keys, sessions and users", contents(), before)
     same("the exit code of the status", command(network, "cluster status")[0], 0)
     for path in ("/readyz", "/health", "/v1/overview"):
@@ -74,8 +74,8 @@ def only_the_operator_opens_a_new_cluster(network: Network) -> None:
     same("the keys", network.operator(first, "kv", "list", "--keys-only").split(), ["secret"])
     refuses_commands(network, first)
     log = network.members[0].output
-    for advice in (b"ringfence access on", b"set client_tls_cert"):
-        until("the advice in the log", lambda advice=advice: advice in log.read_bytes())
+    until("the warning about TLS", lambda: b"set client_tls_cert" in log.read_bytes())
+    contains("the log", log.read_text(encoding="utf-8"), "ringfence access on")
 
     network.operator(first, "access", "on", "--admin=alice", "--password-file=p")
     contains("a stranger's read", command(network, "kv get secret")[1], "may not read")

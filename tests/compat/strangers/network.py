@@ -37,7 +37,7 @@ class Setup:
         return self.has_tls and (port == "client" or port.endswith("-tls"))
 
     def host_of(self, port: str) -> str:
-        """No member starts with a plain peer port beyond loopback, unless its network is trusted."""
+        """A plain peer port beyond loopback needs a trusted network."""
         return LOOPBACK if port == "peer" and not self.is_trusted else self.host
 
 

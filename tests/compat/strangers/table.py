@@ -56,6 +56,13 @@ def is_chosen(setup: Setup, port: str, caller: Caller, roles_allow: bool) -> boo
     )
 
 
+def expected(setup: Setup, caller: Caller, roles_allow: bool) -> dict[str, str]:
+    return {
+        port: probes.SERVED if is_chosen(setup, port, caller, roles_allow) else probes.REFUSED
+        for port in setup.ports()
+    }
+
+
 def start(network: Network, member: Member, caller: Caller) -> subprocess.Popen[str]:
     ports = member.setup.ports()
     plan = probes.Plan(
@@ -77,9 +84,9 @@ def start(network: Network, member: Member, caller: Caller) -> subprocess.Popen[
 
 
 def try_callers(network: Network, member: Member, has_roles: bool) -> None:
-    token = shutil.copy(network.place / member.data / ".machine-token", network.place / "token")
+    token = network.place / "token"
+    shutil.copy(network.place / member.data / ".machine-token", token)
     token.chmod(0o644)
-    setup = member.setup
     with ExitStack() as cleanups:
         running = {one: cleanups.enter_context(start(network, member, one)) for one in CALLERS}
         for turn, roles_allow in enumerate((True, False) if has_roles else (False,), start=1):
@@ -89,10 +96,10 @@ def try_callers(network: Network, member: Member, has_roles: bool) -> None:
             for process in running.values():
                 print(file=process.stdin, flush=True)
             for caller, process in running.items():
-                chosen = {port: is_chosen(setup, port, caller, roles_allow) for port in setup.ports()}
-                wanted = {port: probes.SERVED if it else probes.REFUSED for port, it in chosen.items()}
                 assert process.stdout
-                same(f"{caller.name} in round {turn}", json.loads(process.stdout.readline()), wanted)
+                results = json.loads(process.stdout.readline())
+                wanted = expected(member.setup, caller, roles_allow)
+                same(f"{caller.name} in round {turn}", results, wanted)
 
 
 def only_chosen_callers_get_in(network: Network) -> None:
