@@ -78,9 +78,7 @@ async fn keys_are_written_read_and_listed_over_http() {
 /// Sends a request and returns a reader for its streaming response.
 pub async fn open(address: &str, request: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let (line, head) = request.split_once('\n').unwrap_or((request, ""));
-    let more: String = head.lines().map(|line| format!("{line}\r\n")).collect();
-    let request = format!("{line} HTTP/1.1\r\nHost: {address}\r\n{more}\r\n");
+    let request = format!("{request} HTTP/1.1\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     BufReader::new(stream)
 }

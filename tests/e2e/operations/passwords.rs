@@ -49,7 +49,7 @@ async fn holders_in_all_five_protocols_keep_their_locks() {
     let (lease, mut locks) = (grant(&cluster, &old).await, LockClient::new(cluster.raw(1).channel));
     let claim = LockRequest { name: "etcd".into(), lease: lease.cast_signed() };
     let key = locks.lock(by(&old, claim)).await.unwrap().into_inner().key;
-    let hold = format!("POST /v1/locks/http/hold?ttl=6s\nAuthorization: Bearer {old}");
+    let hold = format!("POST /v1/locks/http/hold?ttl=6s HTTP/1.1\r\nAuthorization: Bearer {old}\r\nX:");
     let mut http = open(cluster.node(1).client_address(), &hold).await;
     let is_token = |line: &str| line.parse::<u64>().is_ok_and(|token| token > native.token());
     line(&mut http, is_token).await.unwrap();
