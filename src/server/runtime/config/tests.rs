@@ -351,6 +351,7 @@ fn everything_can_be_set_without_a_file() {
         "--data-dir=d",
         "--client-listen=10.0.0.1:7601",
         "--peer-listen=10.0.0.1:7611",
+        "--trusted-network=peers",
         "--members=1=10.0.0.1:7601/10.0.0.1:7611, 2=b:7601/b:7611",
     ];
     assert_eq!(load(&arguments, &[]).unwrap().settings.members.len(), 2);
