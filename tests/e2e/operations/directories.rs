@@ -131,6 +131,8 @@ async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     let mut command = Command::new(&program);
     command.uid(SERVICE).gid(SERVICE);
     command.arg("--config").arg(cluster.node(1).config()).current_dir("/");
+    // This test calls as root, who isn't the server's user.
+    command.arg("--trusted-network=all");
     let mut server = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let mut lines = printed(&mut server);
     let ready = within("the server to be ready", lines.next_line()).await.unwrap();
