@@ -136,10 +136,9 @@ async fn a_certificate_names_the_client() {
 #[tokio::test]
 async fn roles_restrict_reads_writes_and_events() {
     let cluster = TestCluster::of(cluster(1)).await;
-    // A client without a role can connect only once the tree exists.
-    drop(Zk::open(&cluster, 1).await);
-    let admin = roles_on(&cluster, &[]).await;
+    // A client without a role can connect only while roles are off.
     let mut zk = Zk::open(&cluster, 1).await;
+    let admin = roles_on(&cluster, &[]).await;
     assert_eq!(zk.codes([get("/", false), create("/a", "", PERSISTENT)]).await, [code::NO_AUTH; 2]);
 
     admin.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
