@@ -257,6 +257,7 @@ changing-a-password() {
     quote changing-a-password --keep-old web=other
     ringfence login other --password-file alice.password --out old.token
     ringfence login other --password-file new.password --out new.token
+    quote changing-a-password "user list"
     quote changing-a-password --retire-old web=other
     prints other ringfence whoami --credentials new.token
     if ringfence whoami --credentials old.token; then
