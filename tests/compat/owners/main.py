@@ -25,7 +25,7 @@ from workshop import Unavailable, skip
 ROUNDS = (20, 4, 4)
 SAMPLE = {
     "ringfence-lock-run-nightly": ("silence", "reset", "outage"),
-    "ringfence-once-nightly-date-F": ("silence",),
+    "ringfence-once-nightly-per-day": ("silence",),
     "examples-http-hold-sh": ("reset", "outage"),
     "examples-http-hold-py": ("reset",),
     "python-lock-py": ("silence", "reset", "outage"),
