@@ -38,7 +38,6 @@
 mod access;
 mod calls;
 mod cluster;
-mod each_key;
 mod ended;
 pub mod errors;
 #[cfg(test)]

@@ -7,11 +7,9 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use ringfence_core::State;
+use ringfence_core::{Span, State};
 use ringfence_replica::{Replica, blocking, spawn};
 use tokio::time::{Instant, timeout};
-
-use crate::each_key::each_key;
 
 /// A caller waits this long for a search, and then takes the previous result.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -89,7 +87,7 @@ fn largest_below(state: &State, parent: &[u8]) -> Group {
     let mut largest = Group::default();
     let mut present = Group::default();
     let mut last_session = None;
-    each_key(state, parent, |key| {
+    for key in state.keys_in(&Span::Prefix(parent.to_vec().into())) {
         let prefix = &key.key[..parent.len() + group_length(&key.key[parent.len()..])];
         if prefix != present.prefix {
             present = Group { prefix: prefix.to_vec(), ..Group::default() };
@@ -102,7 +100,7 @@ fn largest_below(state: &State, parent: &[u8]) -> Group {
         if present.bytes > largest.bytes {
             largest.clone_from(&present);
         }
-    });
+    }
     largest
 }
 

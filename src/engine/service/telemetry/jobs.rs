@@ -11,12 +11,10 @@ use std::{
     time::Duration,
 };
 
-use ringfence_core::State;
+use ringfence_core::{Span, State};
 use ringfence_metrics::Text;
 use ringfence_replica::{Replica, blocking};
 use tokio::{sync::Mutex, time::Instant};
-
-use crate::each_key::each_key;
 
 /// How often a member reads the records of `once` again, because a snapshot may have brought more.
 const READ_EVERY: Duration = Duration::from_secs(60);
@@ -74,12 +72,13 @@ impl LastSuccesses {
 
     fn note_records(&self, state: &State) {
         for (job, last) in &*self.jobs {
-            each_key(state, job.name.strip_suffix('*').unwrap_or(&job.name).as_bytes(), |key| {
+            let prefix = job.name.strip_suffix('*').unwrap_or(&job.name).to_owned();
+            for key in state.keys_in(&Span::Prefix(prefix.into())) {
                 if key.value.starts_with(b"done") && key.key.strip_suffix(b"~once").is_some_and(|run| job.includes(run))
                 {
                     last.fetch_max(key.wall_ms, Ordering::Relaxed);
                 }
-            });
+            }
         }
     }
 
