@@ -200,7 +200,7 @@ impl Connection {
         subject::whole(stream.get_ref().1.peer_certificates()?.first()?)
     }
 
-    /// Whether a caller on loopback runs as this process's user. `None` if it has closed its socket.
+    /// Whether a caller on loopback runs as this process's user. `None` once its socket is closed.
     pub fn is_own_user(&self) -> Option<bool> {
         let is_own =
             ringfence_machine::socket_user::is_own(self.tcp().peer_addr().ok()?, self.tcp().local_addr().ok()?);

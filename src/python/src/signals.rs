@@ -1,5 +1,5 @@
-//! Reads and sets the system's own handlers of signals. Python's `signal.getsignal` misses a handler
-//! that C code has installed, as uWSGI, gevent's event loop and libraries written in Go do.
+//! Reads and sets the system's own handlers of signals. Python's `signal.getsignal` misses a
+//! handler that C code has installed, as uWSGI, gevent's event loop and libraries written in Go do.
 
 use std::{
     ffi::c_int,

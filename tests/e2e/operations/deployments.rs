@@ -35,7 +35,7 @@ fn variables(name: &str) -> Vec<(String, String)> {
             found.push((name.to_owned(), value.replace("$(NAMESPACE)", "prod")));
         }
     }
-    // The certificates exist only in the containers. `tests/compat/containers` starts members with them.
+    // The certificates exist only in the containers, which `tests/compat/containers` starts.
     found.retain(|(name, _)| !name.starts_with("RINGFENCE_PEER_TLS_") && name != "RINGFENCE_TRUSTED_NETWORK");
     found.push(("RINGFENCE_TRUSTED_NETWORK".to_owned(), "peers".to_owned()));
     found

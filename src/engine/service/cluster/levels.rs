@@ -144,7 +144,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, be
     }
 }
 
-/// Asks the other members for the highest level that all support; `None` if a required one is silent.
+/// Finds the highest level that all members support; `None` if a required one is silent.
 async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<u32> {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);

@@ -160,14 +160,14 @@ impl Kv {
     /// As [`Kv::put`]. A failed comparison isn't an error: see [`TxnResult::succeeded`].
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult> {
         match self.client.fence().filter(|_| !txn.only_reads()) {
-            // The fence needs a transaction of its own, because a failed comparison runs `otherwise`.
+            // The fence needs its own transaction, because a failed comparison runs `otherwise`.
             Some(fence) => inner_result(Box::pin(self.apply_fenced(fence, Op::txn(txn))).await),
             None => self.send_txn(txn).await,
         }
     }
 
     async fn apply_fenced(&self, fence: &Fence, op: Op) -> Result<OpResult> {
-        let claims = fence.claims(&self.client).await?;
+        let claims = fence.claims(self.client.dispatcher(), self.client.read("cluster members")).await?;
         let txn = claims.iter().fold(Txn::new(), |txn, claim| txn.when_holds(&claim.name, claim.token));
         match self.send_txn(txn.then(op)).await {
             Ok(TxnResult { succeeded: false, .. }) | Err(Error::AnswerLost { succeeded: false, .. }) => {

@@ -309,7 +309,9 @@ impl Client {
 
     pub(crate) async fn call<Q: UnaryRequest>(&self, plan: Plan, request: Q) -> Result<Answer<Q::Answer>, Failure> {
         if let Some(fence) = self.fence().filter(|fence| fence.covers::<Q>(&plan)) {
-            Box::pin(fence.check(self)).await.map_err(|error| Failure { error, repeated: false })?;
+            Box::pin(fence.check(self.dispatcher(), self.read("validate")))
+                .await
+                .map_err(|error| Failure { error, repeated: false })?;
         }
         self.shared.dispatcher.call(plan, |_| request.clone()).await
     }

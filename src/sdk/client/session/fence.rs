@@ -4,13 +4,15 @@
 //! A write of keys compares the tokens in its own transaction: see `api/kv.rs`. The other writes
 //! can't compare anything, so the client checks the tokens just before them.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use ringfence_proto::v1;
 
-use super::client::Client;
 use crate::{
-    call::{Error, Plan, Result, Safety, Token},
+    call::{Dispatcher, Error, Plan, Result, Safety, Token},
     wire::UnaryRequest,
 };
 
@@ -56,27 +58,27 @@ impl Fence {
         plan.safety != Safety::Read && Q::METHOD != "open" && !(Q::METHOD == "release" && is_own())
     }
 
-    /// Returns the claims that belong to the client's cluster.
-    pub(crate) async fn claims(&self, client: &Client) -> Result<&[FenceClaim]> {
-        if client.cluster_instance().is_none() && self.claims.iter().any(|claim| claim.instance.is_some()) {
+    /// Returns the claims that belong to the client's cluster. `read` is the plan for a question.
+    pub(crate) async fn claims(&self, dispatcher: &Arc<Dispatcher>, read: Plan) -> Result<&[FenceClaim]> {
+        if dispatcher.instance().is_none() && self.claims.iter().any(|claim| claim.instance.is_some()) {
             let request = v1::ClusterMembersRequest { consistency: v1::Consistency::Stale.into() };
-            client.dispatcher().call(client.read("cluster members"), |_| request).await?;
+            dispatcher.call(read, |_| request).await?;
         }
-        let instance = client.cluster_instance();
+        let instance = dispatcher.instance();
         let is_own = |claim: &&FenceClaim| claim.instance.zip(instance).is_none_or(|(its, ours)| its == ours);
         Ok(self.own.get_or_init(|| self.claims.iter().filter(is_own).cloned().collect()))
     }
 
     /// Fails unless all claims hold now.
-    pub(super) async fn check(&self, client: &Client) -> Result<()> {
-        for claim in self.claims(client).await? {
+    pub(super) async fn check(&self, dispatcher: &Arc<Dispatcher>, read: Plan) -> Result<()> {
+        for claim in self.claims(dispatcher, read).await? {
             let request = v1::LockValidateRequest {
                 name: claim.name.clone().into(),
                 token: claim.token,
                 consistency: v1::Consistency::Linearizable.into(),
                 min_revision: 0,
             };
-            if !client.dispatcher().call(client.read("validate"), |_| request.clone()).await?.body.owner {
+            if !dispatcher.call(read, |_| request.clone()).await?.body.owner {
                 return Err(FenceClaim::refusal([claim]));
             }
         }

@@ -47,8 +47,8 @@ pub struct Settings {
     pub client_tls: Option<TlsFiles>,
     /// The callers that need prove nothing.
     pub trusted_network: TrustedNetwork,
-    /// Whether `trusted_network` is `"none"` by choice, and not by default. The operator then expects
-    /// a port on loopback to refuse other users.
+    /// Whether `trusted_network` is `"none"` by choice, and not by default. The operator then
+    /// expects a port on loopback to refuse other users.
     pub has_chosen_none: bool,
     /// An external JWT issuer whose tokens are accepted in addition to the cluster's own tokens.
     /// Ignored in simulation.

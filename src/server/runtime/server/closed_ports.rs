@@ -4,11 +4,12 @@ use ringfence_core::access::InForce;
 use ringfence_raft::earlier_version;
 use ringfence_service::authorization::Audience;
 
-use super::StartError;
 use crate::{config::Settings, port::Port};
 
-/// Describes each port that refuses some callers, with its audience.
-pub fn find(ports: &[Port], settings: &Settings) -> Vec<(Audience, String)> {
+/// The audience of each port that refuses some callers, and a sentence that says so.
+pub type ClosedPorts = Vec<(Audience, String)>;
+
+pub fn find(ports: &[Port], settings: &Settings) -> ClosedPorts {
     let describe = |port: &Port| {
         let audience = port.audience(settings);
         let (address, why) = (port.address?, audience.explain()?);
@@ -19,21 +20,19 @@ pub fn find(ports: &[Port], settings: &Settings) -> Vec<(Audience, String)> {
     ports.iter().filter_map(describe).collect()
 }
 
-/// Refuses to start on the data of a cluster whose clients needed no login, if a port would now turn
-/// them away. A rolling upgrade then stops at its first member, which can go back.
-pub async fn expect_no_surprise(closed: &[(Audience, String)], settings: &Settings) -> Result<(), StartError> {
+/// Describes a port that would turn away the clients of an earlier version, which needed no login.
+/// The member then doesn't start, so a rolling upgrade stops at its first member.
+pub async fn surprise(closed: &[(Audience, String)], settings: &Settings) -> Option<String> {
     let is_chosen = |audience| audience == Audience::OwnUser && settings.has_chosen_none;
     // A port beyond loopback leaves the operator fewer choices, so it comes first.
     let surprises = closed.iter().filter(|(audience, _)| !is_chosen(*audience));
-    let surprise = surprises.min_by_key(|(audience, _)| *audience != Audience::Machine);
-    let (Some((audience, why)), Some(directory)) = (surprise, settings.data_dir().cloned()) else { return Ok(()) };
+    let (audience, why) = surprises.min_by_key(|(audience, _)| *audience != Audience::Machine)?;
+    let directory = settings.data_dir()?.clone();
     let was_open = move || earlier_version::state(&directory)?.read(&InForce).ok().filter(|rules| !rules.enforced);
-    if !matches!(ringfence_replica::blocking(was_open).await, Ok(Some(_))) {
-        return Ok(());
-    }
+    ringfence_replica::blocking(was_open).await.ok()??;
     let own_user = match audience {
         Audience::OwnUser => ". If all clients run as the server's user, set trusted_network = \"none\"",
         _ => "",
     };
-    Err(StartError::WasOpen(format!("{why}{own_user}")))
+    Some(format!("{why}{own_user}"))
 }

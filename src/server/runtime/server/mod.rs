@@ -38,6 +38,7 @@ use ringfence_service::{
 };
 use tokio::time::{Instant, timeout};
 
+use self::closed_ports::ClosedPorts;
 use crate::{
     client_port,
     config::Settings,
@@ -116,7 +117,7 @@ pub struct Server {
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
     keeper: Arc<timeline::Keeper>,
-    closed_ports: Vec<(Audience, String)>,
+    closed_ports: ClosedPorts,
 }
 
 /// The server's ports, the client port first. If a new protocol needs its own port, add the port
@@ -182,12 +183,13 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     ])
 }
 
-/// Opens all ports, and returns them with the client port's address.
+/// Opens all ports. Also returns the client port's address, and the ports that refuse callers.
 async fn open_ports(
-    ports: Vec<Port>,
     settings: &Settings,
     account: &AccountSlot,
-) -> Result<(Ports, SocketAddr), StartError> {
+) -> Result<(Ports, SocketAddr, ClosedPorts), StartError> {
+    let ports = ports(settings)?;
+    let closed = closed_ports::find(&ports, settings);
     let (mut open, mut first) = (Ports::default(), None);
     for port in ports {
         let audience = port.audience(settings);
@@ -196,7 +198,10 @@ async fn open_ports(
         let opened = open.open(address, serves, audience, account).await;
         first.get_or_insert(opened.map_err(|error| StartError::Listen { name, key, address, error })?);
     }
-    Ok((open, first.unwrap_or(settings.client_listen)))
+    if let Some(why) = closed_ports::surprise(&closed, settings).await {
+        return Err(StartError::WasOpen(why));
+    }
+    Ok((open, first.unwrap_or(settings.client_listen), closed))
 }
 
 #[cfg(not(madsim))]
@@ -263,11 +268,8 @@ impl Server {
         // The monitoring port and the peer port read this member's status from this slot, even
         // before raft has started.
         let slot = AccountSlot::new(started);
-        let ports = ports(&settings)?;
-        let closed_ports = closed_ports::find(&ports, &settings);
         // Open the ports first, so that the data stays untouched if a port is in use.
-        let (ports, address) = open_ports(ports, &settings, &slot).await?;
-        closed_ports::expect_no_surprise(&closed_ports, &settings).await?;
+        let (ports, address, closed_ports) = open_ports(&settings, &slot).await?;
 
         #[cfg(not(madsim))]
         let jwt = settings.jwt.as_ref().map(Issuer::new).transpose()?;
@@ -315,13 +317,8 @@ impl Server {
         };
         slot.set(account.clone());
         if settings.node.level > 0 {
-            spawn(levels::run(
-                shared.clone(),
-                replica.clone(),
-                proposer.clone(),
-                beginning(&settings),
-                stopping.clone(),
-            ));
+            let beginning = beginning(&settings);
+            spawn(levels::run(shared.clone(), replica.clone(), proposer.clone(), beginning, stopping.clone()));
         }
 
         let ids = (settings.node.cluster, settings.node.id);

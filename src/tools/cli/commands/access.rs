@@ -9,6 +9,7 @@ use std::time::Duration;
 use ringfence_client::{Keys, Rights, Role, Rule, User, WhoAmI};
 
 use super::names::{NewUser, refuse_taken};
+use super::rules::{allowed, verbs};
 use crate::args::access::{AccessCommand, CanArgs, LoginArgs, PasswordArgs, RoleCommand, UserCommand, Verb};
 use crate::context::{Context, Done};
 use crate::output::exit;
@@ -246,11 +247,6 @@ pub async fn role(context: &Context, command: RoleCommand) -> Done {
     context.finish(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())
 }
 
-pub(super) fn verbs(Rights { read, write, lock, admin }: Rights) -> Vec<&'static str> {
-    let all = [(read, "read"), (write, "write"), (lock, "lock"), (admin, "admin")];
-    all.into_iter().filter_map(|(has, verb)| has.then_some(verb)).collect()
-}
-
 fn role_object(role: &Role) -> Object {
     let rules = role.rules.iter().map(|rule| {
         let object = Object::new().field("rights", verbs(rule.rights));
@@ -265,19 +261,6 @@ fn role_object(role: &Role) -> Object {
 
 fn role_row(role: &Role) -> Vec<String> {
     vec![escape(role.name.as_bytes()), allowed(role)]
-}
-
-/// Lists a role's rules for people.
-pub(super) fn allowed(role: &Role) -> String {
-    let rule = |rule: &Rule| {
-        let keys = match &rule.keys {
-            Keys::One(key) => escape(key),
-            Keys::Prefix(prefix) => format!("{}*", escape(prefix)),
-            Keys::Range(from, to) => format!("{}..{}", escape(from), escape(to)),
-        };
-        format!("{} {keys}", verbs(rule.rights).join(","))
-    };
-    role.rules.iter().map(rule).collect::<Vec<_>>().join("; ")
 }
 
 /// Parses a key, or a prefix with a trailing `*` such as `app/*`.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ringfence_client::{AccessState, Keys, Role};
 
-use super::access::{allowed, verbs};
+use super::rules::{allowed, verbs};
 use crate::output::failure::Failure;
 use crate::output::{escape, exit};
 

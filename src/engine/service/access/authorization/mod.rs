@@ -12,6 +12,7 @@
 //!
 //! In a cluster that never had rules, all of this costs one atomic load.
 
+mod audience;
 #[cfg(test)]
 mod caller_tests;
 mod expired;
@@ -36,10 +37,10 @@ use ringfence_core::{
 };
 
 pub use self::{
+    audience::Audience,
     lasting::Lasting,
     leases::{IMPORTED, SessionIds, SessionTerm, SessionTermAnswer},
     needs::{Guarded, Need},
-    ports::Audience,
     principal::{Principal, Proof, Recheck, Rejection},
 };
 pub(crate) use self::{

@@ -17,7 +17,7 @@ use ringfence_core::{
 };
 use ringfence_replica::Replica;
 
-use super::{needs::Need, ports::Audience};
+use super::{audience::Audience, needs::Need};
 use crate::{
     errors::ServiceError,
     proposer::wall_ms,

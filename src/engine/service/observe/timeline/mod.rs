@@ -20,6 +20,7 @@ mod incidents;
 mod keeper;
 mod load;
 mod outages;
+mod passwords;
 mod recorder;
 mod reports;
 mod roster;

@@ -10,7 +10,7 @@ use std::sync::{
 use parking_lot::{Mutex, MutexGuard};
 use ringfence_metrics::{Counter, ENTRY_COMMIT, Histogram, LOG_SYNC, OUTAGE_MS, OUTAGES};
 use ringfence_proto::{
-    peer::{HoldSearch, LockRecords, Report},
+    peer::{HoldSearch, LockRecords, PasswordUses, Report},
     v1::{Period, RecordedHold},
 };
 use ringfence_replica::Replica;
@@ -21,6 +21,7 @@ use super::{
     holds::{Holds, HoldsSnapshot},
     incidents::Incidents,
     load::Samples,
+    passwords::LastUses,
     roster::Roster,
     service_times::ServiceTimes,
 };
@@ -53,7 +54,7 @@ pub struct History {
     pub(crate) roster: Mutex<Roster>,
     pub(crate) reads: Counter,
     pub(crate) callers: Arc<crate::telemetry::callers::Ledger>,
-    pub(crate) passwords: crate::observe::password_uses::LastUses,
+    pub(crate) passwords: LastUses,
     pub(super) disk_total_bytes: AtomicU64,
     pub(super) stopping: AtomicBool,
     /// The last term in which the leader began a leadership transfer, and the time at which that
@@ -195,6 +196,11 @@ impl History {
         if report.stopping {
             roster.stopped(wall_ms(), from, report.started_wall_ms);
         }
+    }
+
+    /// Lists this member's last uses of the users' old passwords.
+    pub(crate) fn old_password_uses(&self, replica: &Replica) -> PasswordUses {
+        PasswordUses { uses: self.passwords.of_old_passwords(replica), since_wall_ms: self.started_wall_ms }
     }
 }
 

@@ -29,7 +29,7 @@ pub struct Facts {
     pub group: Option<Pid>,
     /// A command without a lease has none.
     pub deadline: Option<Duration>,
-    /// See [`Descendants::orphans_since`](ringfence_machine::descendants::Descendants::orphans_since).
+    /// See [`ringfence_machine::descendants::Descendants::orphans_since`].
     pub orphans_since: Option<u64>,
     /// The orphans outside the group. Once the holder has died, nothing else shows their origin.
     pub orphans: Vec<Identity>,

@@ -17,8 +17,8 @@ pub(crate) type Panic = Box<dyn Any + Send>;
 
 impl LockGuard {
     /// Runs `work`, and then releases the lock, also after an error or a panic. Drops the work as
-    /// soon as the lock is lost. [`Lock::run`](crate::Lock::run) also waits for the lock. The lock's
-    /// history shows the hold as failed unless the work returns `Ok`.
+    /// soon as the lock is lost. [`Lock::run`](crate::Lock::run) also waits for the lock. The
+    /// lock's history shows the hold as failed unless the work returns `Ok`.
     ///
     /// # Errors
     /// The work's error. [`Error::NotHeld`] or [`Error::SessionLost`] if the lock was lost, even if

@@ -123,9 +123,9 @@ impl Once {
     /// Makes the job run once in each period, by appending the present one to its name, as in
     /// `backup/2026-03-01`. Each call of [`Once::run`] takes the period in which it begins.
     ///
-    /// `zone` is a name such as `Europe/Berlin`, or `None` for this machine's zone. All callers must
-    /// use their scheduler's zone. The cluster remembers a run for three periods and at least 7
-    /// days, unless you set [`Once::keep`].
+    /// `zone` is a name such as `Europe/Berlin`, or `None` for this machine's zone. All callers
+    /// must use their scheduler's zone. The cluster remembers a run for three periods and at least
+    /// 7 days, unless you set [`Once::keep`].
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the zone is unknown.
