@@ -18,7 +18,10 @@ use ringfence_simulation::{
     watched_log::{self, ByRevision, Change},
     workload::{ended, whole_keyspace},
 };
-use tokio::task::JoinHandle;
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    task::JoinHandle,
+};
 
 use crate::{
     TestCluster,
@@ -41,6 +44,10 @@ const WATCHER: ClientId = 0;
 /// The locks' TTL. It is short, so that a lost owner doesn't block the others for long.
 const TTL: Duration = Duration::from_secs(2);
 
+/// A load takes all the CPU time that it gets. Several at once would starve each other's members
+/// on a slow machine, until no lease outlasts a turn.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+
 /// Clients and a watcher that work until they are stopped.
 #[derive(Debug)]
 pub struct Load {
@@ -48,6 +55,7 @@ pub struct Load {
     clients: Vec<JoinHandle<()>>,
     watcher: JoinHandle<ByRevision>,
     endpoints: Vec<String>,
+    _alone: MutexGuard<'static, ()>,
 }
 
 /// The state that the clients share.
@@ -75,8 +83,9 @@ impl Shared {
 
 impl Load {
     /// Starts this many clients on a running cluster. Also starts a watch from the cluster's first
-    /// revision.
+    /// revision. Waits until the loads of other tests have ended.
     pub async fn start(test_cluster: &TestCluster, clients: ClientId) -> Self {
+        let _alone = ONE_AT_A_TIME.lock().await;
         // Use a counter as the clock. No two of its readings are equal, and no check depends on how
         // long something took on a busy machine.
         let moments = AtomicU64::new(0);
@@ -85,7 +94,7 @@ impl Load {
         let shared = Arc::new(Shared { recorder, stopping: AtomicBool::new(false), turns: AtomicU64::new(0) });
         let endpoints = test_cluster.endpoints();
         let clients = (1..=clients).map(|id| tokio::spawn(work(id, connect(&endpoints), shared.clone()))).collect();
-        Self { shared, clients, watcher, endpoints }
+        Self { shared, clients, watcher, endpoints, _alone }
     }
 
     /// Adds a client that runs its own code.
