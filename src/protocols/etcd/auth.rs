@@ -189,7 +189,7 @@ impl auth_server::Auth for Frontend {
         }
         let password = match options {
             Some(options) if options.no_password => bytes::Bytes::new(),
-            _ => service.password_record(password).await.map_err(status)?,
+            _ => service.password_record(&name, password).await.map_err(status)?,
         };
         let header = change(&service, |access| match user(access, &name) {
             Ok(_) => Err(errors::USER_EXISTS),

@@ -48,6 +48,18 @@ async fn access_on_widens_no_role_and_no_stranger_of_the_admins_name() {
 }
 
 #[tokio::test]
+async fn an_unset_variable_makes_no_admin_of_every_stranger() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster).at_home(cluster.directory());
+    let password = write_file(cluster.directory(), "password", "secret");
+    cli.text(&words("role put admin --read * --write * --lock * --admin")).await;
+    cli.fails(2, &["access", "on", "--admin", "", "--password-file", &password]).await;
+    let added = cli.run(&["user", "add", "", "--role", "admin", "--password-file", &password]).await;
+    assert!(String::from_utf8_lossy(&added.stderr).contains("anonymous user"), "{added:?}");
+    assert_eq!(cli.objects(&["user", "list"]).await, Vec::<Value>::new());
+}
+
+#[tokio::test]
 async fn an_import_merges_no_role_and_no_user() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     let (there, here) = (Cli::of(&old), roles_on(&new, &[("web", &["--read", "web/*"])]).await);

@@ -80,7 +80,7 @@ impl Service {
         // Logins belong to a record, and a new record has a new salt.
         let record = match self.find_password(user, &password).await? {
             Some((known, _)) => known.password,
-            None => self.password_record(password).await?,
+            None => self.password_record(user, password).await?,
         };
         let put = |access: &AccessAnswer| Ok(AccessChange::PutUser(User { password: record.clone(), ..edit(access)? }));
         let revision = self.change_rules(needs.clone(), &put).await?;
@@ -110,7 +110,7 @@ impl Service {
             }
             return Ok(self.member().replica.rules().rules);
         }
-        let password = self.password_record(password).await?;
+        let password = self.password_record(&user, password).await?;
         self.change_access(|_| Ok(AccessChange::AddPassword { user: user.clone(), password: password.clone() })).await
     }
 
@@ -118,8 +118,14 @@ impl Service {
     /// token can be derived from the record.
     ///
     /// # Errors
-    /// The password is empty or too long, or this member is stopping.
-    pub async fn password_record(&self, password: String) -> Result<Bytes> {
+    /// The user is the anonymous one, the password is empty or too long, or this member is
+    /// stopping.
+    pub async fn password_record(&self, user: &str, password: String) -> Result<Bytes> {
+        // A script's unset variable would otherwise give an admin's roles to every stranger.
+        if user.is_empty() {
+            let why = "the empty name is the anonymous user. Its roles serve every caller, so it can't have a password";
+            return Err(Refusal::InvalidArgument(why.to_owned()).into());
+        }
         Ok(self.identities().logins.in_turn(move || passwords::record(&password)).await??)
     }
 

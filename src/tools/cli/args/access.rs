@@ -75,7 +75,7 @@ This command first makes you an admin, so you can't lock yourself out. Check oth
     On {
         /// Make this user an admin and log in as that user. Needed if no certificate or token
         /// identifies you.
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         admin: Option<String>,
         #[command(flatten)]
         password: PasswordArgs,
