@@ -131,3 +131,6 @@ _FUNCTIONS: dict[str, tuple[object, Callable[..., Any]]] = {
     "posix_spawn": (posix.posix_spawn, _recording(posix.posix_spawn)),
     "posix_spawnp": (posix.posix_spawnp, _recording(posix.posix_spawnp)),
 }
+# pickle finds a function by its module and name, and `posix` keeps the originals.
+for _, _wrapper in _FUNCTIONS.values():
+    _wrapper.__module__ = "os"

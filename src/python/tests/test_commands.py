@@ -3,6 +3,7 @@
 import contextlib
 import multiprocessing
 import os
+import pickle
 import signal
 import subprocess
 import sys
@@ -119,6 +120,13 @@ def test_os_system_returns_the_same_status_in_a_block(client, name, command):
         outside = os.system(command)
         with client.lock(name, ttl=LONG_TTL):
             assert os.system(command) == outside
+
+
+def test_a_pool_can_take_the_wrapped_functions(client, name):
+    with client.lock(name, ttl=LONG_TTL):
+        pass
+    for function in os.system, os.posix_spawn, os.posix_spawnp:
+        assert pickle.loads(pickle.dumps(function)) is function
 
 
 # In the outer namespace, whose /proc the program sees, process 501 is a child of process 500.
