@@ -110,3 +110,10 @@ def test_a_period_names_the_run_and_limits_its_record(cluster, client, name, sta
 def test_a_wrong_period_is_refused(client, name, options, message):
     with pytest.raises(ringfence.InvalidArgumentError, match=re.escape(message)):
         client.once(name, pytest.fail, **options)
+
+
+def test_a_period_follows_a_change_of_the_local_zone(client, name, monkeypatch):
+    """These two zones are 26 hours apart, so they never share a date."""
+    for zone in "Etc/GMT+12", "Etc/GMT-14":
+        monkeypatch.setenv("TZ", zone)
+        assert client.once(name, lambda: None, per="day")

@@ -117,7 +117,10 @@ fn named_zone(name: &str) -> Result<TimeZone> {
 /// A machine without a zone keeps UTC. A misspelt `TZ` is an error, because UTC would name other
 /// runs than the rest of the fleet does.
 fn local_zone() -> Result<TimeZone> {
-    TimeZone::try_system().or_else(|_| match std::env::var_os("TZ") {
+    let variable = std::env::var_os("TZ");
+    // jiff caches the system's zone for minutes, and would miss a program's own change of `TZ`.
+    let named = variable.as_ref().and_then(|name| named_zone(name.to_str()?).ok());
+    named.map_or_else(TimeZone::try_system, Ok).or_else(|_| match variable {
         // Many images set this, also those that lack the file.
         Some(name) if name != ":/etc/localtime" => Err(unknown_zone(&format!("TZ={name:?}"))),
         _ => Ok(TimeZone::UTC),
