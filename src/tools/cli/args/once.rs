@@ -7,7 +7,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use ringfence_client::Period;
 
 use crate::args::holding::HoldArgs;
-use crate::args::{RunArgs, duration, name};
+use crate::args::{RunArgs, name, positive_duration};
 
 /// The text that `--help` prints after the options.
 pub const HELP: &str = "\
@@ -51,7 +51,7 @@ pub struct OnceArgs {
     /// How long the cluster remembers that the run succeeded. After that time, the next caller runs
     /// the command again. By default a run stays for ever; with --per, for three periods and at
     /// least 7 days.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     pub keep: Option<Duration>,
     /// Exit with 0 instead of waiting, if another caller runs the command now.
     #[arg(long, conflicts_with = "wait")]
