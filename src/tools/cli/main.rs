@@ -179,9 +179,11 @@ fn usage(error: &clap::Error) -> u8 {
     let negative = negative_value(&arguments).filter(|_| error.kind() == ErrorKind::UnknownArgument);
     let negative = negative.map(|message| Cli::command().error(ErrorKind::ValueValidation, message));
     let error = negative.as_ref().unwrap_or(error);
-    if error.use_stderr() && arguments.iter().any(|argument| argument == "--json") {
+    let is_json = arguments.iter().any(|argument| argument == "--json");
+    // Clap repeats an argument as it is, and `Output` escapes it.
+    if error.use_stderr() && (is_json || arguments.iter().any(|argument| argument.contains(char::is_control))) {
         let failure = Failure::usage(one_line(&error.to_string()));
-        Output::new(true).failure(&failure.next("`ringfence help` explains the commands"));
+        Output::new(is_json).failure(&failure.next("`ringfence help` explains the commands"));
     } else {
         // If printing fails, there is nowhere to report it.
         let _ = error.print();

@@ -30,6 +30,7 @@ async fn results_and_errors_are_escaped() {
         &["user", "delete", FORGERY],
         &["--json", "role", "delete", FORGERY],
         &["kv", "get", "key"],
+        &[FORGERY],
     ] {
         let text = shown(&cli, arguments).await;
         assert!(text.contains("web-1") && !text.contains(['\x1b', '\r', '\u{9b}', '\u{202e}']), "{text:?}");
