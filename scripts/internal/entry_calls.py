@@ -23,7 +23,8 @@ KINDS = {
     "socket writes and wake-ups": ({"write", "writev", "sendto", "sendmsg"}, 16),
     "socket reads": ({"read", "recvfrom", "recvmsg"}, 12),
     "polls": ({"epoll_wait", "epoll_pwait"}, 16),
-    "waits for threads": ({"futex"}, 34),
+    # Most are sled's, which wakes seven threads for each flush.
+    "waits for threads": ({"futex"}, 66),
 }
 OTHERS_MAX = 3
 

@@ -28,7 +28,6 @@ pub(crate) mod recovery;
 pub(crate) mod replacement;
 pub mod rules;
 mod sled;
-mod spare_threads;
 mod sync_marker;
 mod tail;
 mod zeros;

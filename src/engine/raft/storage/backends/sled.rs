@@ -46,7 +46,6 @@ use super::{
     chunks::{self, ID, Joined, LENGTH_BYTES, NUMBER, key, parse_key},
     layout::exists,
     rules::{Rule, kept},
-    spare_threads,
     sync_marker::Marked,
     zeros::Zeros,
 };
@@ -415,7 +414,6 @@ impl Database {
         }
         assert_in_tests!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
         self.synced_to += written;
-        spare_threads::park(|| self.db.flush_async());
         Ok(())
     }
 
