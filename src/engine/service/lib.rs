@@ -62,7 +62,6 @@ pub use calls::closing::Statement;
 pub use calls::fresh_clock::FreshClock;
 pub use calls::reply_room::ReplyRoom;
 pub use calls::service::{Freshness, Service};
-pub use calls::session_pool::SessionPool;
 pub use calls::users::Standing;
 pub use calls::write_effect::Underway;
 pub use calls::write_path::{InOrder, RETRY_AFTER_RESTORE_MS};

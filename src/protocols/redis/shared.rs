@@ -55,7 +55,7 @@ impl Shared {
     /// Creates the shared state, and observes the replica if a port is configured. Nothing is
     /// written to the cluster until a client writes.
     pub fn new(settings: Settings, cluster: &str, member: u64, replica: Arc<Replica>, members: Members) -> Arc<Self> {
-        let executor = Executor::new(replica, member);
+        let executor = Executor::new(replica);
         if settings.listen.or(settings.tls_listen).is_some() {
             executor.observe();
         }

@@ -12,7 +12,6 @@ mod metering;
 pub(crate) mod nameless;
 pub(crate) mod reply_room;
 pub mod service;
-pub(crate) mod session_pool;
 pub(crate) mod users;
 pub mod write_effect;
 pub(crate) mod write_path;

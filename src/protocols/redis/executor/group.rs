@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use ringfence_core::{Revision, Txn};
 use ringfence_replica::Replica;
-use ringfence_service::{FreshClock, Service, ServiceError, SessionPool, proposer::WriteError};
+use ringfence_service::{FreshClock, Service, ServiceError, proposer::WriteError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -35,7 +35,6 @@ pub struct Parts {
     pub replica: Arc<Replica>,
     pub drafter: Drafter,
     pub conflicts: Arc<Conflicts>,
-    pub sessions: SessionPool,
     pub clock: FreshClock,
 }
 
@@ -124,7 +123,7 @@ impl Group<'_> {
         let wants_ticket = self.conflicts > 0 || !draft.only_creates();
         let ticket = draft.seen.keys.keys().next().filter(|_| wants_ticket).map(|key| self.ticket.on(key));
         let has_ticket = ticket.is_some();
-        let reply = parts.sessions.write(service, &draft.transaction(ticket)).await?;
+        let reply = service.write(draft.transaction(ticket), None).await?;
         if has_ticket {
             self.has_reservation = !took_effect(&reply);
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 use ringfence_core::{Revision, Txn, TxnReply};
 use ringfence_replica::Replica;
-use ringfence_service::{FreshClock, Service, ServiceError, SessionPool};
+use ringfence_service::{FreshClock, Service, ServiceError};
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -56,13 +56,12 @@ struct Freshness {
 }
 
 impl Executor {
-    pub fn new(replica: Arc<Replica>, member: u64) -> Self {
+    pub fn new(replica: Arc<Replica>) -> Self {
         let subscribers = Arc::<Subscribers>::default();
         let parts = Parts {
             replica: replica.clone(),
             drafter: Drafter::new(replica.clone(), subscribers.clone()),
             conflicts: Arc::default(),
-            sessions: SessionPool::new(format!("Redis clients of member {member}")),
             clock: FreshClock::default(),
         };
         Self { replica, subscribers, parts: Arc::new(parts), turns: Arc::default(), expiry: Arc::default() }
@@ -157,7 +156,7 @@ impl Executor {
     /// Proposes a transaction that depends on no read.
     pub async fn write(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
         loop {
-            match self.parts.sessions.write(service, txn).await {
+            match service.write(txn.clone(), None).await {
                 Err(error) => sleep(pause(&error).ok_or(error)?).await,
                 reply => return reply,
             }
