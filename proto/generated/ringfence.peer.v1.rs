@@ -57,7 +57,7 @@ pub struct AppendRequest {
     /// This leader appends a ticket's requests only in the ticket's term, and at most once.
     #[prost(bool, tag = "9")]
     pub checks_tickets: bool,
-    /// This leader has the call ProposeChecked. Leaders before version 0.8 don't, and are refused.
+    /// Always true, except in a read's confirmation. Leaders before version 0.8 lack it, and are refused.
     #[prost(bool, tag = "10")]
     pub has_checked_call: bool,
 }
@@ -119,7 +119,8 @@ pub struct ConflictHint {
     pub last: ::core::option::Option<super::super::storage::v1::LogId>,
 }
 /// A member's response on a replication link (see src/engine/raft/network/link). The frames sent to
-/// the member are AppendRequests.
+/// the member are AppendRequests. Many may be in flight, and the responses keep their order. The link
+/// ends after a response that isn't a success.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkAnswer {
@@ -152,12 +153,16 @@ pub mod link_ask {
     #[allow(clippy::all)]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Ask {
+        /// A single request from the leader: a heartbeat or a probe.
         #[prost(message, tag = "2")]
         Append(super::AppendRequest),
+        /// Forwards writes to the leader.
         #[prost(message, tag = "3")]
         Propose(super::ProposeRequest),
+        /// Asks for the index of a linearizable read.
         #[prost(message, tag = "4")]
         ReadIndex(super::ReadIndexRequest),
+        /// The same as `propose`. Only version 0.9 sends it.
         #[prost(message, tag = "5")]
         ProposeChecked(super::ProposeRequest),
     }
@@ -1063,6 +1068,7 @@ pub mod peer_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    /// The rare calls. Replication and the frequent calls use links: see LinkAnswer and LinkAsk.
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1143,54 +1149,6 @@ pub mod peer_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Replicates the leader's log. Many requests may be in flight, and responses arrive in request
-        /// order. The stream ends after a response that isn't a success.
-        pub async fn stream_append(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/StreamAppend",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "StreamAppend"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Sends a single request from the leader: a heartbeat.
-        pub async fn append(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/Append",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "Append"));
-            self.inner.unary(req, path, codec).await
-        }
         /// A candidate asks for a vote, or whether it would get one.
         pub async fn vote(
             &mut self,
@@ -1262,82 +1220,6 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "TransferLeader"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Forwards writes from another member to the leader.
-        pub async fn propose(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProposeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/Propose",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "Propose"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The same, for a sender that relies on the check of its ticket. Members before version 0.8 don't
-        /// have this call, so a leader that has gone back to one without the check refuses it.
-        pub async fn propose_checked(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProposeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/ProposeChecked",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "ProposeChecked"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the index for a linearizable read on another member.
-        pub async fn read_index(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReadIndexRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadIndexResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/ReadIndex",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the membership, or transfers the leadership.
@@ -1561,26 +1443,6 @@ pub mod peer_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
     #[async_trait]
     pub trait Peer: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the StreamAppend method.
-        type StreamAppendStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::AppendResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Replicates the leader's log. Many requests may be in flight, and responses arrive in request
-        /// order. The stream ends after a response that isn't a success.
-        async fn stream_append(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::StreamAppendStream>,
-            tonic::Status,
-        >;
-        /// Sends a single request from the leader: a heartbeat.
-        async fn append(
-            &self,
-            request: tonic::Request<super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
         /// A candidate asks for a vote, or whether it would get one.
         async fn vote(
             &self,
@@ -1601,25 +1463,6 @@ pub mod peer_server {
             request: tonic::Request<super::TransferLeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransferLeaderResponse>,
-            tonic::Status,
-        >;
-        /// Forwards writes from another member to the leader.
-        async fn propose(
-            &self,
-            request: tonic::Request<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        /// The same, for a sender that relies on the check of its ticket. Members before version 0.8 don't
-        /// have this call, so a leader that has gone back to one without the check refuses it.
-        async fn propose_checked(
-            &self,
-            request: tonic::Request<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        /// Returns the index for a linearizable read on another member.
-        async fn read_index(
-            &self,
-            request: tonic::Request<super::ReadIndexRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
         >;
         /// Changes the membership, or transfers the leadership.
@@ -1672,6 +1515,7 @@ pub mod peer_server {
             request: tonic::Request<super::ListCallersRequest>,
         ) -> std::result::Result<tonic::Response<super::CallerRecords>, tonic::Status>;
     }
+    /// The rare calls. Replication and the frequent calls use links: see LinkAnswer and LinkAsk.
     #[derive(Debug)]
     pub struct PeerServer<T> {
         inner: Arc<T>,
@@ -1748,95 +1592,6 @@ pub mod peer_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/ringfence.peer.v1.Peer/StreamAppend" => {
-                    #[allow(non_camel_case_types)]
-                    struct StreamAppendSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::AppendRequest>
-                    for StreamAppendSvc<T> {
-                        type Response = super::AppendResponse;
-                        type ResponseStream = T::StreamAppendStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::AppendRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::stream_append(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StreamAppendSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.peer.v1.Peer/Append" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AppendRequest>
-                    for AppendSvc<T> {
-                        type Response = super::AppendResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::append(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/ringfence.peer.v1.Peer/Vote" => {
                     #[allow(non_camel_case_types)]
                     struct VoteSvc<T: Peer>(pub Arc<T>);
@@ -1957,135 +1712,6 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.peer.v1.Peer/Propose" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeSvc<T> {
-                        type Response = super::ProposeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProposeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::propose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProposeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.peer.v1.Peer/ProposeChecked" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProposeCheckedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeCheckedSvc<T> {
-                        type Response = super::ProposeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProposeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::propose_checked(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProposeCheckedSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.peer.v1.Peer/ReadIndex" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadIndexSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReadIndexRequest>
-                    for ReadIndexSvc<T> {
-                        type Response = super::ReadIndexResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadIndexRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::read_index(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadIndexSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

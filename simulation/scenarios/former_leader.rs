@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ringfence_consensus::{Consensus as _, Membership as _};
+use ringfence_consensus::{Consensus as _, ForwardError, Membership as _};
 
 use super::steps::{ABOVE, DEADLINE, agreed};
 use crate::{
@@ -31,14 +31,30 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     // Of five, this is the follower in the minority.
     let follower = *order[1..].iter().find(|id| **id != leader).ok_or("there is no follower")?;
     let node = world.node(follower).ok_or("the follower is down")?;
-    // The call leaves from the observer's machine, so the former leader hears of no newer term.
-    let ask = async move { Ok(node.forward_read_index(former, Duration::from_secs(1)).await) };
-    let answer = world.on_client(ABOVE, ask).await?;
+    // The call leaves from a client's machine, so the former leader hears of no newer term. In one
+    // seed of 27, no client has links.
+    let Some(caller) = world.clients().into_iter().find(|id| world.has_links(Machine::Client(*id))) else {
+        world.heal_network();
+        return Ok(());
+    };
+    // The follower's own link must time out before a call dials anew.
+    let ask = move || {
+        let node = node.clone();
+        async move {
+            match node.forward_read_index(former, Duration::from_secs(1)).await {
+                Ok(index) => Ok(Some(index)),
+                Err(ForwardError::NotLeader { .. }) => Ok(None),
+                Err(error) if error.reason().contains("no quorum") => Ok(None),
+                Err(silence) => Err(silence.to_string()),
+            }
+        }
+    };
+    let answer = world.on_client(caller, until("the former leader's answer", ask)).await?;
     world.heal_network();
     match answer {
-        Ok(index) => {
+        Some(index) => {
             Err(format!("the former leader gives the read index {index}, and entry {written} is acknowledged"))
         }
-        Err(_) => Ok(()),
+        None => Ok(()),
     }
 }

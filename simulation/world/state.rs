@@ -185,11 +185,14 @@ impl World {
     }
 
     /// Returns true if the programs on this machine may use links (our own transport) beside
-    /// gRPC. That is true for two thirds of the machines, and for all if there are only hiccups.
+    /// gRPC. That is true for all servers and two thirds of the other machines, and for all if
+    /// there are only hiccups.
     #[must_use]
     pub fn has_links(&self, machine: Machine) -> bool {
         // Simulated gRPC connects for each call, and fails if a cut begins just then. TCP resends.
-        self.shared.plan.hiccups || !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
+        matches!(machine, Machine::Server(_))
+            || self.shared.plan.hiccups
+            || !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
     }
 
     #[must_use]

@@ -55,7 +55,7 @@ pub struct AppendRequest {
     /// This leader appends a ticket's requests only in the ticket's term, and at most once.
     #[prost(bool, tag = "9")]
     pub checks_tickets: bool,
-    /// This leader has the call ProposeChecked. Leaders before version 0.8 don't, and are refused.
+    /// Always true, except in a read's confirmation. Leaders before version 0.8 lack it, and are refused.
     #[prost(bool, tag = "10")]
     pub has_checked_call: bool,
 }
@@ -113,7 +113,8 @@ pub struct ConflictHint {
     pub last: ::core::option::Option<super::super::storage::v1::LogId>,
 }
 /// A member's response on a replication link (see src/engine/raft/network/link). The frames sent to
-/// the member are AppendRequests.
+/// the member are AppendRequests. Many may be in flight, and the responses keep their order. The link
+/// ends after a response that isn't a success.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkAnswer {
     #[prost(oneof = "link_answer::Answer", tags = "1, 2")]
@@ -142,12 +143,16 @@ pub struct LinkAsk {
 pub mod link_ask {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Ask {
+        /// A single request from the leader: a heartbeat or a probe.
         #[prost(message, tag = "2")]
         Append(super::AppendRequest),
+        /// Forwards writes to the leader.
         #[prost(message, tag = "3")]
         Propose(super::ProposeRequest),
+        /// Asks for the index of a linearizable read.
         #[prost(message, tag = "4")]
         ReadIndex(super::ReadIndexRequest),
+        /// The same as `propose`. Only version 0.9 sends it.
         #[prost(message, tag = "5")]
         ProposeChecked(super::ProposeRequest),
     }
@@ -1036,47 +1041,6 @@ pub mod peer_client {
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
             self
         }
-        pub async fn stream_append(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
-        ) -> Result<
-            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/StreamAppend",
-            );
-            self.inner.streaming(request.into_streaming_request(), path, codec).await
-        }
-        pub async fn append(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AppendRequest>,
-        ) -> Result<tonic::Response<super::AppendResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/Append",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -1133,63 +1097,6 @@ pub mod peer_client {
             let codec = ();
             let path = http::uri::PathAndQuery::from_static(
                 "/ringfence.peer.v1.Peer/TransferLeader",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn propose(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/Propose",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn propose_checked(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/ProposeChecked",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn read_index(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReadIndexRequest>,
-        ) -> Result<tonic::Response<super::ReadIndexResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.peer.v1.Peer/ReadIndex",
             );
             self.inner.unary(request.into_request(), path, codec).await
         }
@@ -1379,19 +1286,6 @@ pub mod peer_server {
     };
     #[async_trait]
     pub trait Peer: Send + Sync + 'static {
-        type StreamAppendStream: Stream<
-                Item = Result<super::AppendResponse, tonic::Status>,
-            >
-            + Send
-            + 'static;
-        async fn stream_append(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
-        ) -> Result<tonic::Response<Self::StreamAppendStream>, tonic::Status>;
-        async fn append(
-            &self,
-            request: tonic::Request<super::AppendRequest>,
-        ) -> Result<tonic::Response<super::AppendResponse>, tonic::Status>;
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
@@ -1404,18 +1298,6 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
         ) -> Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status>;
-        async fn propose(
-            &self,
-            request: tonic::Request<super::ProposeRequest>,
-        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        async fn propose_checked(
-            &self,
-            request: tonic::Request<super::ProposeRequest>,
-        ) -> Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        async fn read_index(
-            &self,
-            request: tonic::Request<super::ReadIndexRequest>,
-        ) -> Result<tonic::Response<super::ReadIndexResponse>, tonic::Status>;
         async fn admin(
             &self,
             request: tonic::Request<super::AdminRequest>,
@@ -1522,54 +1404,6 @@ pub mod peer_server {
                 Err(e) => return Box::pin(async move { Err(e) }),
             };
             match path.path() {
-                "/ringfence.peer.v1.Peer/StreamAppend" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|stream| {
-                                tonic::Streaming::from_stream(
-                                    stream
-                                        .map(|res| {
-                                            res.map(|msg| {
-                                                *msg.downcast::<super::AppendRequest>().unwrap()
-                                            })
-                                        })
-                                        .boxed(),
-                                )
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .stream_append(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|stream| {
-                                    stream
-                                        .map(|res| res.map(|msg| Box::new(msg) as BoxMessage))
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.peer.v1.Peer/Append" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::AppendRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .append(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
                 "/ringfence.peer.v1.Peer/Vote" => {
                     let inner = self.inner.clone();
                     Box::pin(async move {
@@ -1628,69 +1462,6 @@ pub mod peer_server {
                             });
                         let response: tonic::Response<_> = (*inner)
                             .transfer_leader(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.peer.v1.Peer/Propose" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::ProposeRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .propose(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.peer.v1.Peer/ProposeChecked" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::ProposeRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .propose_checked(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.peer.v1.Peer/ReadIndex" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first
-                                    .unwrap()
-                                    .downcast::<super::ReadIndexRequest>()
-                                    .unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .read_index(request)
                             .await?;
                         Ok(
                             response

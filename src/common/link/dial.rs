@@ -1,6 +1,6 @@
 //! Opens links.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{error::Error, io, sync::Arc, time::Duration};
 
 #[cfg(not(madsim))]
 use ringfence_tls::{ConnectFailure, Connector};
@@ -8,6 +8,9 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::{Kind, TcpStream, Wire, preface, watch_over};
+
+const NO_LINKS: &str = "it answers in another protocol: it is another service, a proxy that passes only HTTP, or a \
+                        port that needs TLS";
 
 /// The address and settings for connecting to a port that may support links.
 #[derive(Clone, Debug)]
@@ -25,7 +28,7 @@ pub struct Port {
     pub silence_max: Option<Duration>,
 }
 
-/// Why a dial couldn't find out whether the port supports links.
+/// Why a dial has opened no link.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     /// Connecting failed.
@@ -37,15 +40,25 @@ pub enum DialError {
         #[source]
         error: io::Error,
     },
-    /// The connection ended, or the peer didn't answer in time.
+    /// The port accepted the connection, but TLS failed, or it didn't agree to the link in time.
     #[error("{address}: {error}")]
-    Broken {
+    Declined {
         /// The port's address.
         address: String,
-        /// The system's error.
+        /// The cause.
         #[source]
-        error: io::Error,
+        error: Box<dyn Error + Send + Sync>,
     },
+}
+
+impl Port {
+    fn unreachable(&self, error: io::Error) -> DialError {
+        DialError::Unreachable { address: self.address.clone(), error }
+    }
+
+    fn declined(&self, error: impl Into<Box<dyn Error + Send + Sync>>) -> DialError {
+        DialError::Declined { address: self.address.clone(), error: error.into() }
+    }
 }
 
 impl From<DialError> for Status {
@@ -56,52 +69,41 @@ impl From<DialError> for Status {
     }
 }
 
-/// Connects to a port, and asks for a link. Returns `None` if the port doesn't support links.
-/// Cancel safe.
+/// Connects to a port, and asks for a link. Cancel safe.
 ///
 /// # Errors
 /// See [`DialError`]. The error converts to a [`Status`] with the code `Unavailable`, and remains
 /// available as that status's source.
-pub async fn dial(port: &Port, kind: Kind) -> Result<Option<Box<dyn Wire>>, DialError> {
-    let unreachable = |error| DialError::Unreachable { address: port.address.clone(), error };
-    let reached = within(port.connect_timeout, reach(port)).await.map_err(unreachable)?;
-    let Some(wire) = reached else { return Ok(None) };
-    let broken = |error| DialError::Broken { address: port.address.clone(), error };
-    within(port.answer_timeout, preface::ask(wire, kind)).await.map_err(broken)
+pub async fn dial(port: &Port, kind: Kind) -> Result<Box<dyn Wire>, DialError> {
+    let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+    let reached = timeout(port.connect_timeout, reach(port)).await.map_err(timed_out);
+    let wire = reached.map_err(|error| port.unreachable(error))??;
+    let answer = timeout(port.answer_timeout, preface::ask(wire, kind)).await.map_err(timed_out);
+    answer.flatten().map_err(|error| port.declined(error))?.ok_or_else(|| port.declined(NO_LINKS))
 }
 
-async fn within<T>(limit: Duration, done: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(limit, done).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
-/// Connects to the port. Returns `None` if the TLS handshake fails, or doesn't negotiate the link
-/// protocol.
-async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
+async fn reach(port: &Port) -> Result<Box<dyn Wire>, DialError> {
+    let unreachable = |error| port.unreachable(error);
     #[cfg(not(madsim))]
     if let Some(tls) = &port.tls {
-        return match tls.dial(&port.address, crate::PROTOCOL).await {
-            Ok(stream) => {
-                prepare(port, stream.get_ref().0)?;
-                Ok(Some(Box::new(stream)))
-            }
-            Err(ConnectFailure::Unreachable(error)) => Err(error),
-            // The handshake failed because the port doesn't support links, or because a certificate
-            // is wrong. The caller falls back to gRPC, which will report the certificate problem if
-            // there is one.
-            Err(_) => Ok(None),
-        };
+        let stream = tls.dial(&port.address, crate::PROTOCOL).await.map_err(|failure| match failure {
+            ConnectFailure::Unreachable(error) => unreachable(error),
+            failure => port.declined(failure),
+        })?;
+        prepare(port, stream.get_ref().0).map_err(unreachable)?;
+        return Ok(Box::new(stream));
     }
-    // Some simulated machines are behind a proxy that passes only HTTP.
+    // Some simulated clients are behind a proxy that passes only HTTP.
     #[cfg(madsim)]
     if !ringfence_probes::hooks::links() {
-        return Ok(None);
+        return Err(port.declined(NO_LINKS));
     }
     #[cfg(madsim)]
-    let stream = TcpStream::connect(&port.address).await?;
+    let stream = TcpStream::connect(&port.address).await.map_err(unreachable)?;
     #[cfg(not(madsim))]
-    let stream = ringfence_tls::lookup::connect(&port.address).await?;
-    prepare(port, &stream)?;
-    Ok(Some(Box::new(stream)))
+    let stream = ringfence_tls::lookup::connect(&port.address).await.map_err(unreachable)?;
+    prepare(port, &stream).map_err(unreachable)?;
+    Ok(Box::new(stream))
 }
 
 fn prepare(port: &Port, stream: &TcpStream) -> io::Result<()> {

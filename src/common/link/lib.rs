@@ -2,8 +2,7 @@
 //!
 //! With gRPC, each message has its own headers and flow control, and is handed from one task to
 //! another at each end. On a link, the task that sends or receives a message uses the socket
-//! directly. The messages are the same as in gRPC, so a peer that doesn't support links gets them
-//! over gRPC.
+//! directly. A client's messages are the same as in gRPC, so it can use either.
 //!
 //! To open a link, the dialler sends a [preface] that names the link's kind, and the other side
 //! answers with its own preface. [`Frames`] follow. Links can share gRPC's port, because a

@@ -106,10 +106,10 @@ async fn a_dialler_learns_whether_there_are_links() {
         let (closed, _) = listener.accept().await.unwrap();
         drop(closed);
     });
-    assert!(dial(&port_at(&address), Kind::Log).await.unwrap().is_none());
-    // A closed connection doesn't show whether the port supports links, so the dial is an error.
+    let http = dial(&port_at(&address), Kind::Log).await.err().unwrap();
+    assert!(matches!(http, DialError::Declined { .. }) && http.to_string().contains("another protocol"), "{http}");
     let closed = dial(&port_at(&address), Kind::Asks).await.err().unwrap();
-    assert!(matches!(closed, DialError::Broken { .. }), "{closed}");
+    assert!(matches!(closed, DialError::Declined { .. }), "{closed}");
     port.await.unwrap();
     let refused = dial(&port_at(&address), Kind::Asks).await.err().unwrap();
     assert!(matches!(refused, DialError::Unreachable { .. }), "{refused}");
@@ -123,7 +123,7 @@ async fn dialling_a_silent_port_times_out() {
     let port = Port { answer_timeout: Duration::from_millis(1), ..port_at(&address) };
     // The kernel accepts the connection, but no program reads it.
     let silent = dial(&port, Kind::Calls).await.err().unwrap();
-    assert!(matches!(silent, DialError::Broken { .. }), "{silent}");
+    assert!(matches!(silent, DialError::Declined { .. }), "{silent}");
 }
 
 /// Starts a link's accepting end, which echoes the numbers that it receives. Returns the dialling

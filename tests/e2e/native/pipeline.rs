@@ -78,7 +78,7 @@ impl Calls {
                 let address = cluster.node(1).client_address().to_string();
                 let port =
                     Port { address, tls: None, connect_timeout: PATIENCE, answer_timeout: PATIENCE, silence_max: None };
-                let wire = ringfence_link::dial(&port, Kind::Calls).await.unwrap().expect("the server has links");
+                let wire = ringfence_link::dial(&port, Kind::Calls).await.unwrap();
                 driven(ringfence_link::carry(wire, Frames::new(usize::MAX), receiver))
             }
         };

@@ -86,7 +86,7 @@ async fn ends_a_link(member: &Capped, message: &[u8], why: &str) {
     together(async || {
         let address = member.cluster.node(1).client_address().to_owned();
         let port = Port { address, tls: None, connect_timeout: PATIENCE, answer_timeout: PATIENCE, silence_max: None };
-        let mut wire = ringfence_link::dial(&port, Kind::Calls).await.unwrap().expect("the server has links");
+        let mut wire = ringfence_link::dial(&port, Kind::Calls).await.unwrap();
         wire.write_all(&framed(0, message)[1..]).await.unwrap();
         let mut answer = vec![0; within("the answer", wire.read_u32()).await.unwrap() as usize];
         wire.read_exact(&mut answer).await.unwrap();

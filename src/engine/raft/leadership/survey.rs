@@ -22,7 +22,6 @@ use super::{
 use crate::{
     network::{
         forward::Forwarder,
-        link::asks::open_link,
         ping::{passes_large, ping},
         pool::{Lane, Pool},
     },
@@ -145,9 +144,8 @@ async fn measure(pool: Pool, to: u64, address: String, timeouts: Timeouts, has_l
             && !matches!(Runtime::timeout(patience, ping(pool, to, address, Lane::Survey, 0)).await, Ok(Ok(())));
         is_dead || Runtime::timeout(patience, passes_large(pool, to, address)).await.unwrap_or(false)
     };
-    let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.call_client(address, lane).ok());
-    let (urgent, forward) = (urgent?, forward?);
-    let passes = tokio::join!(large, open_link(&urgent), open_link(&forward)).0;
+    let [urgent, forward] = [Lane::Urgent, Lane::Forward].map(|lane| pool.link(address, lane));
+    let passes = tokio::join!(large, urgent.open(), forward.open()).0;
     // The first ping may have had to connect.
     Some((round_trip().await?.min(first), passes))
 }

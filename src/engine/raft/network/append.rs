@@ -15,64 +15,40 @@ use std::{
 };
 
 use futures::{Stream, StreamExt, stream::BoxStream};
-use openraft_rt::AsyncRuntime;
 use prost::Message as _;
+use ringfence_link::Wire;
 use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::time::Sleep;
-use tonic::{Request, Status, transport::Channel};
+use tonic::Status;
 
 use super::{convert, link, traffic::InFlight};
-use crate::{codec, runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::LogId};
+use crate::{codec, storage::log_store::NEXT_ENTRY_PURGED, types::LogId};
 
-/// The transport that carries the replication stream to a member.
-pub enum Transport {
-    /// A dedicated connection that uses the `ringfence_link` protocol.
-    Link(Box<dyn ringfence_link::Wire>),
-    Grpc(pb::peer_client::PeerClient<Channel>),
-}
-
-impl Transport {
-    async fn carry<S>(self, messages: S) -> Result<BoxStream<'static, Result<pb::AppendResponse, Status>>, Status>
-    where
-        S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
-    {
-        match self {
-            Self::Link(wire) => Ok(link::log::carry(wire, messages).boxed()),
-            Self::Grpc(mut client) => Ok(client.stream_append(Request::new(messages)).await?.into_inner().boxed()),
-        }
-    }
-}
-
-/// Opens the stream and sends the requests. The returned stream of answers ends after the first
+/// Sends the requests on a link. The returned stream of answers ends after the first
 /// error. It omits the answers to notices, of which openraft knows nothing.
-pub async fn open<S>(
-    transport: Transport,
+pub fn carry<S>(
+    wire: Box<dyn Wire>,
     requests: S,
     reply_timeout: Duration,
     in_flight: Arc<InFlight>,
-) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send + use<S>, Status>
+) -> impl Stream<Item = Result<pb::AppendResponse, Status>> + Send + use<S>
 where
     S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
 {
-    // The transport may keep the requests' stream after it has failed.
-    let sent = Arc::downgrade(&in_flight);
+    let sent = in_flight.clone();
     let purged = Arc::new(AtomicBool::new(false));
-    let messages = until_purged(requests, purged.clone()).fuse().take_while(move |message| {
-        let recorded = sent.upgrade().inspect(|sent| record(sent, message));
-        std::future::ready(recorded.is_some())
-    });
+    let messages = until_purged(requests, purged.clone()).fuse().inspect(move |message| record(&sent, message));
     #[cfg(madsim)]
     let messages = in_order("stream", in_flight.to, messages);
-    let opened = Runtime::timeout(reply_timeout, transport.carry(messages)).await;
-    let answers = opened.map_err(|_| Status::deadline_exceeded("opening the replication stream timed out"))??;
+    let answers = link::log::carry(wire, messages).boxed();
     let deadline_timer = deadline_timer(reply_timeout);
     let answers = Answers { answers, in_flight, acknowledged: None, purged, reply_timeout, deadline_timer };
-    Ok(futures::stream::unfold(Some(answers), |answers| async move {
+    futures::stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
         let answer = answers.next().await?;
         let rest = answer.is_ok().then_some(answers);
         Some((answer, rest))
-    }))
+    })
 }
 
 fn record(in_flight: &InFlight, message: &pb::AppendRequest) {

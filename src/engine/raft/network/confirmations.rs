@@ -133,7 +133,7 @@ impl Unconfirmed {
         }
         let (sender, vote) = (Some(pool.sender(to)), Some(codec::vote_to(&self.vote)));
         let request = pb::AppendRequest { sender, vote, confirms_read: true, ..pb::AppendRequest::default() };
-        let mut client = pool.call_client(address, Lane::Urgent).ok()?;
+        let mut client = pool.link(address, Lane::Urgent);
         let answer = ask!("append", to, client.append(request)).await.ok()?.into_inner();
         matches!(answer.result, Some(Outcome::Success(_))).then_some(to)
     }

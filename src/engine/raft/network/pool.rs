@@ -8,15 +8,14 @@ use std::{
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
-use ringfence_link::{Kind, dial};
+use ringfence_link::{Kind, Wire, dial};
 use ringfence_proto::peer::{Sender, peer_client::PeerClient};
 use tonic::{Status, transport::Channel};
 
 pub use super::lane::Lane;
 use super::{
     MESSAGE_BYTES_MAX,
-    append::Transport,
-    link::asks::{CallClient, CallLink},
+    link::asks::CallLink,
     resignation::Resignation,
     sockets::{self, Dialer},
     traffic::Traffic,
@@ -50,7 +49,8 @@ pub struct Pool {
 struct Inner {
     cluster: u64,
     node: u64,
-    reached: Mutex<HashMap<(String, Lane), CallClient>>,
+    clients: Mutex<HashMap<(String, Lane), PeerClient<Channel>>>,
+    links: Mutex<HashMap<(String, Lane), CallLink>>,
     troubles: Troubles,
     traffic: Traffic,
     resignation: Resignation,
@@ -59,8 +59,8 @@ struct Inner {
 
 impl Pool {
     pub fn new(cluster: u64, node: u64, dialer: Dialer) -> Self {
-        let (reached, troubles, traffic, resignation) = Default::default();
-        let inner = Inner { cluster, node, reached, troubles, traffic, resignation, dialer };
+        let (clients, links, troubles, traffic, resignation) = Default::default();
+        let inner = Inner { cluster, node, clients, links, troubles, traffic, resignation, dialer };
         Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
     }
 
@@ -120,35 +120,27 @@ impl Pool {
 
     /// Returns a gRPC client for this address. It connects at the first request.
     pub fn client(&self, address: &str, lane: Lane) -> Result<PeerClient<Channel>, Status> {
-        self.call_client(address, lane).map(|both| both.client)
-    }
-
-    /// Returns a client that uses a link if the member supports links. It connects at the first
-    /// request.
-    pub fn call_client(&self, address: &str, lane: Lane) -> Result<CallClient, Status> {
-        let mut reached = self.inner.reached.lock();
+        let mut clients = self.inner.clients.lock();
         let key = (address.to_owned(), lane);
-        if let Some(call_client) = reached.get(&key) {
-            return Ok(call_client.clone());
+        if let Some(client) = clients.get(&key) {
+            return Ok(client.clone());
         }
         let client = PeerClient::new(self.inner.dialer.connect(address, lane)?)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let call_client = CallClient { call_link: CallLink::new(self.inner.dialer.port(address)), client };
-        reached.insert(key, call_client.clone());
-        Ok(call_client)
+        clients.insert(key, client.clone());
+        Ok(client)
     }
 
-    /// Opens the transport for a replication stream: a link if the member supports links, or else
-    /// gRPC.
-    ///
-    /// # Errors
-    /// If the member isn't reached in time, or the address is invalid.
-    pub async fn log_transport(&self, address: &str) -> Result<Transport, Status> {
-        Ok(match dial(&self.inner.dialer.port(address), Kind::Log).await? {
-            Some(link) => Transport::Link(link),
-            None => Transport::Grpc(self.client(address, Lane::Log)?),
-        })
+    /// Returns the link for the frequent calls to this address. It connects at the first request.
+    pub fn link(&self, address: &str, lane: Lane) -> CallLink {
+        let new = || CallLink::new(self.inner.dialer.port(address));
+        self.inner.links.lock().entry((address.to_owned(), lane)).or_insert_with(new).clone()
+    }
+
+    /// Opens the link for a replication stream.
+    pub async fn dial_log(&self, address: &str) -> Result<Box<dyn Wire>, Status> {
+        Ok(dial(&self.inner.dialer.port(address), Kind::Log).await?)
     }
 }
 

@@ -6,10 +6,10 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use openraft_rt::AsyncRuntime;
 use ringfence_link::{Kind, Wire, preface, watch_over};
 use ringfence_listen::{Connection, limits::HANDSHAKE_TIMEOUT};
-use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply, peer_server::Peer};
+use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply};
 use tokio::sync::oneshot;
 use tokio_util::codec::{FramedRead, FramedWrite};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::service::PeerService;
 use crate::{
@@ -52,17 +52,12 @@ async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
 
 async fn answer(service: Arc<PeerService>, ask: pb::LinkAsk) -> pb::LinkReply {
     let reply = match ask.ask {
-        Some(Ask::Append(request)) => reply(service.append(Request::new(request)).await, Reply::Append),
-        Some(Ask::Propose(request)) => reply(service.propose(Request::new(request)).await, Reply::Propose),
-        Some(Ask::ProposeChecked(request)) => {
-            reply(service.propose_checked(Request::new(request)).await, Reply::Propose)
+        Some(Ask::Append(request)) => service.append(request).await.map(Reply::Append),
+        Some(Ask::Propose(request) | Ask::ProposeChecked(request)) => {
+            service.propose(request).await.map(Reply::Propose)
         }
-        Some(Ask::ReadIndex(request)) => reply(service.read_index(Request::new(request)).await, Reply::ReadIndex),
-        None => Reply::End(end(&Status::unimplemented("the call comes from a newer version"))),
+        Some(Ask::ReadIndex(request)) => service.read_index(request).await.map(Reply::ReadIndex),
+        None => Err(Status::unimplemented("the call comes from a newer version")),
     };
-    pb::LinkReply { call: ask.call, reply: Some(reply) }
-}
-
-fn reply<T>(answer: Result<Response<T>, Status>, reply: impl FnOnce(T) -> Reply) -> Reply {
-    answer.map_or_else(|status| Reply::End(end(&status)), |answer| reply(answer.into_inner()))
+    pb::LinkReply { call: ask.call, reply: Some(reply.unwrap_or_else(|status| Reply::End(end(&status)))) }
 }

@@ -328,7 +328,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         self.expect_may_send().map_err(rpc_error)?;
         let request = convert::append_request_to(&rpc, self.sender());
-        let mut client = self.network.pool.call_client(&self.address, self.lane).map_err(rpc_error)?;
+        let mut client = self.network.pool.link(&self.address, self.lane);
         let pool = self.network.pool.clone();
         let (target, address, timeout) =
             (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
@@ -369,13 +369,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 };
                 return Ok(futures::stream::iter(answer).boxed());
             }
-            let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
+            let wire = self.record_attempt(self.network.pool.dial_log(&self.address).await)?;
             let link: &'s Self = self;
             let Network { pool, reply_timeout, notices, spare, .. } = &link.network;
             let in_flight = pool.traffic().begin(link.target);
             let messages = notices.among(spare.pace(input), (link.sender(), link.target), Arc::downgrade(&in_flight));
-            let opened = append::open(transport, messages, *reply_timeout, in_flight).await;
-            Ok(link.record_attempt(opened)?.map(|reply| link.read(reply)).boxed())
+            Ok(append::carry(wire, messages, *reply_timeout, in_flight).map(|reply| link.read(reply)).boxed())
         })
     }
 

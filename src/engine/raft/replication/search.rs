@@ -92,7 +92,7 @@ impl Follower for Forwarder<'_> {
         let bytes = message.encoded_len();
         let in_flight = self.pool.traffic().begin(self.to);
         in_flight.add(bytes);
-        let mut client = self.pool.call_client(self.address, Lane::Forward)?;
+        let mut client = self.pool.link(self.address, Lane::Forward);
         let call = ask!("stream", self.to, client.append(message));
         let answer = within(self.deadline + transfer_time(bytes), call).await;
         let answer = self.pool.record_attempt(self.to, self.address, answer)?;

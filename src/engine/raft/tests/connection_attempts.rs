@@ -17,7 +17,7 @@ use ringfence_consensus::Consensus as _;
 
 use super::{fixtures::blank, harness::*};
 use crate::{
-    network::{append::Transport, forward::Forwarder, pool::Pool},
+    network::{forward::Forwarder, pool::Pool},
     replication::search::Search,
     types::{Addresses, LeaderId, LogId, TypeConfig, Vote},
 };
@@ -97,16 +97,6 @@ async fn a_founder_asks_for_no_vote_until_it_takes_part() {
     network.participation.take_part().await.unwrap();
     assert!(link.vote(request(), option()).await.is_err());
     assert!(port.connections().await > 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replication_uses_a_link_if_the_member_supports_links() {
-    let plan = Plan::in_memory(1);
-    let nodes = plan.start_cluster().await;
-    let pool = Pool::new(CLUSTER, 2, Default::default());
-    let transport = pool.log_transport(&plan.member(1).peer_address).await.unwrap();
-    assert!(matches!(transport, Transport::Link(_)));
-    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

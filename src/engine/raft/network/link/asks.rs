@@ -10,7 +10,6 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::{Duration, Instant},
 };
 
 use futures::{
@@ -21,10 +20,10 @@ use futures::{
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use ringfence_link::{Kind, Port, Wire, dial};
-use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply, peer_client::PeerClient};
+use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::codec::Framed;
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status};
 
 use super::{Frames, frames, status};
 use crate::runtime::Runtime;
@@ -32,9 +31,6 @@ use crate::runtime::Runtime;
 /// Maximum number of open calls on a link. At the limit, callers wait and the called member stops
 /// reading from the link.
 pub const OPEN_MAX: usize = 1024;
-
-/// How long to wait before offering a link again to a member that didn't support links.
-const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// A call, and the channel for its answer.
 type Open = (Ask, oneshot::Sender<Result<Reply, Status>>);
@@ -48,13 +44,12 @@ pub struct CallLink {
 
 struct Inner {
     port: Port,
-    /// The last connection attempt, and its start time.
-    tried: Mutex<Option<(Instant, Dialling)>>,
+    /// The last connection attempt.
+    tried: Mutex<Option<Dialling>>,
 }
 
-/// The result of dialling: the channel that queues calls on the link, or `None` if the member
-/// doesn't support links.
-type Dialled = Result<Option<mpsc::Sender<Open>>, Status>;
+/// The result of dialling: the channel that queues calls on the link.
+type Dialled = Result<mpsc::Sender<Open>, Status>;
 type Dialling = Shared<BoxFuture<'static, Dialled>>;
 
 impl CallLink {
@@ -64,21 +59,21 @@ impl CallLink {
     }
 
     /// Returns the open link or dials a new one. Concurrent callers share one attempt.
-    pub async fn opened(&self) -> Dialled {
+    async fn opened(&self) -> Dialled {
         let dialling = {
             let mut tried = self.inner.tried.lock();
-            match tried.as_ref().map(|(since, dialling)| (since, dialling, dialling.peek())) {
-                Some((_, dialling, None)) => dialling.clone(),
-                Some((_, _, Some(Ok(Some(calling))))) if !calling.is_closed() => return Ok(Some(calling.clone())),
-                Some((since, _, Some(Ok(None)))) if since.elapsed() < UNSUPPORTED_RETRY_AFTER => return Ok(None),
-                _ => {
-                    let dialling = self.dial();
-                    *tried = Some((Instant::now(), dialling.clone()));
-                    dialling
-                }
+            match tried.as_ref().map(|dialling| (dialling, dialling.peek())) {
+                Some((dialling, None)) => dialling.clone(),
+                Some((_, Some(Ok(calling)))) if !calling.is_closed() => return Ok(calling.clone()),
+                _ => tried.insert(self.dial()).clone(),
             }
         };
         dialling.await
+    }
+
+    /// Tries to connect ahead of the next call.
+    pub async fn open(&self) {
+        let _ = self.opened().await;
     }
 
     /// Connects in a separate task, so that the attempt survives its caller. The sender of a
@@ -86,70 +81,46 @@ impl CallLink {
     fn dial(&self) -> Dialling {
         let inner = self.inner.clone();
         let dialled = tokio::spawn(async move {
-            let wire = dial(&inner.port, Kind::Asks).await?;
-            Ok(wire.map(|wire| {
-                let (calling, calls) = mpsc::channel(OPEN_MAX);
-                let mut end =
-                    CallerEnd { wire: Framed::new(wire, frames()), calls, in_flight: HashMap::new(), last: 0 };
-                Runtime::spawn(poll_fn(move |context| end.poll_on(context).map(log_end)));
-                calling
-            }))
+            let wire = Framed::new(dial(&inner.port, Kind::Asks).await?, frames());
+            let (calling, calls) = mpsc::channel(OPEN_MAX);
+            let mut end = CallerEnd { wire, calls, in_flight: HashMap::new(), last: 0 };
+            Runtime::spawn(poll_fn(move |context| end.poll_on(context).map(log_end)));
+            Ok(calling)
         });
         let ended =
             |ended: Result<Dialled, _>| ended.unwrap_or_else(|_| Err(Status::unavailable("the server is stopping")));
         dialled.map(ended).boxed().shared()
     }
 
-    /// Makes the call. If the member doesn't support links, gives the unsent request back as the
-    /// outer `Err`.
-    async fn ask(&self, ask: Ask) -> Result<Result<Reply, Status>, Ask> {
-        let calling = match self.opened().await {
-            Ok(Some(calling)) => calling,
-            Ok(None) => return Err(ask),
-            Err(status) => return Ok(Err(status)),
-        };
+    async fn ask(&self, ask: Ask) -> Result<Reply, Status> {
         let (answers, answer) = oneshot::channel();
         let broken = || Status::unavailable("the link broke off");
-        if calling.send((ask, answers)).await.is_err() {
-            return Ok(Err(broken()));
-        }
-        Ok(answer.await.unwrap_or_else(|_| Err(broken())))
+        self.opened().await?.send((ask, answers)).await.map_err(|_| broken())?;
+        answer.await.unwrap_or_else(|_| Err(broken()))
+    }
+
+    // These have the signatures of a gRPC client's methods, so that `ask!` serves both.
+
+    pub async fn append(&mut self, request: Request<pb::AppendRequest>) -> Answer<pb::AppendResponse> {
+        let Reply::Append(answer) = self.ask(Ask::Append(request.into_inner())).await? else { return mismatch() };
+        Ok(Response::new(answer))
+    }
+
+    pub async fn propose(&mut self, request: Request<pb::ProposeRequest>) -> Answer<pb::ProposeResponse> {
+        let Reply::Propose(answer) = self.ask(Ask::Propose(request.into_inner())).await? else { return mismatch() };
+        Ok(Response::new(answer))
+    }
+
+    pub async fn read_index(&mut self, request: Request<pb::ReadIndexRequest>) -> Answer<pb::ReadIndexResponse> {
+        let Reply::ReadIndex(answer) = self.ask(Ask::ReadIndex(request.into_inner())).await? else { return mismatch() };
+        Ok(Response::new(answer))
     }
 }
 
-/// Calls a member like [`PeerClient`], but over a link if the member supports links.
-#[derive(Clone)]
-pub struct CallClient {
-    pub call_link: CallLink,
-    /// The gRPC fallback for a member without links.
-    pub client: PeerClient<Channel>,
-}
+type Answer<T> = Result<Response<T>, Status>;
 
-/// Defines a method that calls the peer service over the link, and falls back to gRPC.
-macro_rules! on_links {
-    ($method:ident, $kind:ident, $reply:ident, $request:ty, $answer:ty) => {
-        pub async fn $method(&mut self, request: Request<$request>) -> Result<Response<$answer>, Status> {
-            match self.call_link.ask(Ask::$kind(request.into_inner())).await {
-                Ok(Ok(Reply::$reply(answer))) => Ok(Response::new(answer)),
-                Ok(Ok(_)) => Err(Status::internal("the answer belongs to another kind of call")),
-                Ok(Err(status)) => Err(status),
-                Err(Ask::$kind(request)) => self.client.$method(Request::new(request)).await,
-                Err(_) => Err(Status::internal("another call came back")),
-            }
-        }
-    };
-}
-
-impl CallClient {
-    on_links!(append, Append, Append, pb::AppendRequest, pb::AppendResponse);
-    on_links!(propose, Propose, Propose, pb::ProposeRequest, pb::ProposeResponse);
-    on_links!(propose_checked, ProposeChecked, Propose, pb::ProposeRequest, pb::ProposeResponse);
-    on_links!(read_index, ReadIndex, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse);
-}
-
-/// Tries to connect ahead of the next call.
-pub async fn open_link(client: &CallClient) {
-    let _ = client.call_link.opened().await;
+fn mismatch<T>() -> Answer<T> {
+    Err(Status::internal("the answer belongs to another kind of call"))
 }
 
 /// The calling side of a link. It runs until the connection closes, or the last sender for `calls`

@@ -1,8 +1,5 @@
 //! The replication stream over a link. The leader sends `AppendRequest` frames, and the follower
 //! returns `LinkAnswer` frames.
-//!
-//! The messages and the end of the stream mean the same as over gRPC: [`crate::network::append`]
-//! and the peer service see no difference.
 
 use std::{
     sync::{

@@ -2,8 +2,7 @@
 //!
 //! Links exist because gRPC costs as much CPU as consensus itself when a single client sends one
 //! write at a time. [`log`] carries the replication stream, and [`asks`] carries the frequent
-//! calls. All other calls use gRPC, as does all traffic with older members that don't support
-//! links.
+//! calls. All other calls use gRPC.
 
 pub mod asks;
 pub mod log;

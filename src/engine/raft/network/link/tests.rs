@@ -98,17 +98,14 @@ fn plain(address: &str) -> Port {
     Port { address: address.to_owned(), tls: None, connect_timeout, answer_timeout, silence_max: Some(SILENCE_MAX) }
 }
 
-/// Returns a listener that plays a member's port, and a client for that port. The port doesn't
-/// serve gRPC.
-async fn port() -> (TcpListener, asks::CallClient) {
+/// Returns a listener that plays a member's port, and a client for that port.
+async fn port() -> (TcpListener, asks::CallLink) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let call_link = asks::CallLink::new(plain(&address));
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
-    (listener, asks::CallClient { call_link, client: pb::peer_client::PeerClient::new(channel) })
+    (listener, asks::CallLink::new(plain(&address)))
 }
 
-async fn ask(mut call_client: asks::CallClient, number: u64) -> Result<u64, Status> {
+async fn ask(mut call_client: asks::CallLink, number: u64) -> Result<u64, Status> {
     let answer = call_client.read_index(tonic::Request::new(read(number))).await?.into_inner();
     let Some(pb::read_index_response::Result::Index(index)) = answer.result else { panic!("{answer:?}") };
     Ok(index)

@@ -129,8 +129,7 @@ async fn open(
         (Some(_), _) => Kind::CallsWithToken,
     };
     match ringfence_link::dial(&port, kind).await {
-        Ok(None) => Ok(None),
-        Ok(Some(mut wire)) => {
+        Ok(mut wire) => {
             if let Some(token) = token
                 && preface::send_token(&mut wire, token).await.is_err()
             {
@@ -139,7 +138,7 @@ async fn open(
             progress.note();
             Ok(Some(Box::new(progress.meter(wire))))
         }
-        Err(error @ DialError::Broken { .. }) => {
+        Err(error @ DialError::Declined { .. }) => {
             tracing::debug!(%error, "no link");
             Ok(None)
         }
