@@ -344,6 +344,9 @@ pub struct Request {
     pub writer: ::core::option::Option<Writer>,
     #[prost(message, optional, tag = "23")]
     pub outcome: ::core::option::Option<JobOutcome>,
+    /// Level 7.
+    #[prost(message, optional, tag = "24")]
+    pub remark: ::core::option::Option<Remark>,
     #[prost(
         oneof = "request::Command",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20"
@@ -404,6 +407,25 @@ pub struct Caller {
     /// Level 6.
     #[prost(bool, tag = "3")]
     pub is_machine: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Remark {
+    #[prost(oneof = "remark::Remark", tags = "1, 2, 3")]
+    pub remark: ::core::option::Option<remark::Remark>,
+}
+/// Nested message and enum types in `Remark`.
+pub mod remark {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Remark {
+        #[prost(string, tag = "1")]
+        GaveUp(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Forced(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Stopped(::prost::alloc::string::String),
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Compare, Delete, JobOutcome, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
-    RequestId, Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which, WriteId,
+    Claim, Command, Compare, Delete, JobOutcome, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Remark,
+    Request, RequestId, Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which, WriteId,
     levels::LEVEL_INSTANCE,
     query::{Filter, Range, Select, Sort},
 };
@@ -23,6 +23,7 @@ pub fn request_to(request: &Request) -> pb::Request {
         by: request.by.as_ref().map(access::caller_to),
         writer: request.writer.as_ref().map(author::writer_to),
         outcome: request.outcome.map(outcome_to),
+        remark: request.remark.as_deref().map(remark_to),
         connection: request.connection,
         command: Some(command_to(&request.command)),
     }
@@ -40,6 +41,7 @@ pub fn request_from(message: pb::Request) -> Result<Request, DecodeError> {
         by: message.by.map(access::caller_from),
         writer: message.writer.map(author::writer_from).transpose()?,
         outcome: message.outcome.map(outcome_from).transpose()?,
+        remark: message.remark.map(remark_from).transpose()?.map(Box::new),
         command: command_from(message.command.ok_or(DecodeError::Missing("command"))?)?,
     })
 }
@@ -60,6 +62,25 @@ fn outcome_from(message: pb::JobOutcome) -> Result<JobOutcome, DecodeError> {
         Message::Succeeded(succeeded) => JobOutcome::Succeeded(succeeded),
         Message::ExitCode(code) => JobOutcome::ExitCode(code),
         Message::Signal(signal) => JobOutcome::Signal(signal),
+    })
+}
+
+fn remark_to(remark: &Remark) -> pb::Remark {
+    use pb::remark::Remark as Message;
+    let remark = match remark.clone() {
+        Remark::GaveUp(cause) => Message::GaveUp(cause),
+        Remark::Forced(reason) => Message::Forced(reason),
+        Remark::Stopped(names) => Message::Stopped(names),
+    };
+    pb::Remark { remark: Some(remark) }
+}
+
+fn remark_from(message: pb::Remark) -> Result<Remark, DecodeError> {
+    use pb::remark::Remark as Message;
+    Ok(match message.remark.ok_or(DecodeError::Missing("a remark"))? {
+        Message::GaveUp(cause) => Remark::GaveUp(cause),
+        Message::Forced(reason) => Remark::Forced(reason),
+        Message::Stopped(names) => Remark::Stopped(names),
     })
 }
 

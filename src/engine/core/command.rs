@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::access::{AccessChange, Caller};
 use crate::author::Writer;
 pub use crate::claims::calls::{ATTEMPT_DRAWN, CallClaims};
+use crate::claims::remark::Remark;
 use crate::keyspace::selection::Range;
 use crate::tree::command::Tree;
 
@@ -46,13 +47,15 @@ pub struct Request {
     /// How the work ended under the claims that the request ends. From level 6 on. It changes no
     /// state: the members read it for their lock history.
     pub outcome: Option<JobOutcome>,
+    /// Why the request ends them. From level 7 on. It changes no state either.
+    pub remark: Option<Box<Remark>>,
     /// The command to run.
     pub command: Command,
 }
 
 impl From<Command> for Request {
     fn from(command: Command) -> Self {
-        Self { id: None, write_id: None, connection: 0, by: None, writer: None, outcome: None, command }
+        Self { id: None, write_id: None, connection: 0, by: None, writer: None, outcome: None, remark: None, command }
     }
 }
 

@@ -87,6 +87,7 @@ pub mod tree;
 pub use access::Caller;
 pub use author::{Author, Writer};
 pub use claims::calls;
+pub use claims::remark::Remark;
 pub use command::*;
 pub use keyspace::spill;
 pub use keyspace::version::KeyVersion;

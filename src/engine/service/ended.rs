@@ -1,11 +1,9 @@
 //! The one record of each claim that has ended, and of each node that has ended with its ZooKeeper
 //! session. The audit trail, the lock history, the page, the log and the metrics all read it.
 
-use ringfence_core::{Command, EndedBy, Entry, Grant, JobOutcome, Outcome, Revision, SessionId, Tenure, Token};
+use ringfence_core::{Command, EndedBy, Entry, Grant, JobOutcome, Outcome, Remark, Revision, SessionId, Tenure, Token};
 
 use ringfence_proto::v1::{self, job_outcome};
-
-use crate::remark::{self, Remark};
 
 /// Begins each description of a session that a member has made up for a client without one.
 pub(crate) const NAMELESS: &str = "gRPC client";
@@ -95,10 +93,25 @@ fn hold<'a>(entry: &'a Entry, outcome: &Outcome, claim: &'a Grant, tenure: &'a T
     // Another user can't speak for the holder, and a waiter has done no work.
     let is_holders_word = hold.granted_wall_ms.is_some() && !hold.is_lost();
     let outcome = entry.requests[position].outcome.filter(|_| is_holders_word).map(message);
-    match remark::on(&entry.requests, position) {
+    match remark(entry, position) {
         Some(Remark::Stopped(names)) if outcome.is_some() => Hold { outcome, reason: names.as_bytes(), ..hold },
         _ => Hold { outcome, ..hold },
     }
+}
+
+/// Finds the remark on the request at this position.
+///
+/// Logs of version 0.9 have it in the next request: an `AttachSession` to connection 0, which every
+/// version refuses, with the text as its password.
+fn remark(entry: &Entry, position: usize) -> Option<Remark<&str>> {
+    if let Some(remark) = &entry.requests[position].remark {
+        return Some(remark.as_deref());
+    }
+    let [explained, next, ..] = &entry.requests[position..] else { return None };
+    let (Command::CloseSession { id } | Command::Release { session: id, .. }) = &explained.command else { return None };
+    let Command::AttachSession { id: attached, password, connection: 0 } = &next.command else { return None };
+    let text = str::from_utf8(password).ok().filter(|_| attached == id)?;
+    text.strip_prefix("gave up: ").map(Remark::GaveUp).or_else(|| text.strip_prefix("forced: ").map(Remark::Forced))
 }
 
 fn message(outcome: JobOutcome) -> v1::JobOutcome {
@@ -118,7 +131,7 @@ fn cause<'a>(entry: &'a Entry, tenure: &Tenure) -> (Ending, &'a str, &'a str) {
     };
     let request = &entry.requests[position];
     let by = request.by.as_ref().map_or("", |caller| &caller.principal);
-    match (&request.command, remark::on(&entry.requests, position)) {
+    match (&request.command, remark(entry, position)) {
         // Another user must not pass its own act off as the holder's.
         (_, Some(Remark::GaveUp(cause))) if by.is_empty() || *by == *tenure.session_user => (Ending::GaveUp, by, cause),
         (Command::ForceRelease { reason, .. }, _) => (Ending::Forced, by, reason),

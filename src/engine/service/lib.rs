@@ -49,7 +49,6 @@ pub mod member;
 mod observe;
 pub mod proposer;
 pub mod reader;
-mod remark;
 pub mod streams;
 mod telemetry;
 pub mod watch;
@@ -70,7 +69,6 @@ pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
 pub use observe::{description::Described, lock_history, lock_keys, password_uses, top};
 pub use proposer::{Interest, Patience};
-pub use remark::Remark;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 pub use telemetry::callers::{Meter, OpenWatch};

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Compare, Delete, JobOutcome, Mode, Op, Put, Refusal, Relation, RequestId, Revision, SessionId, Span, Target,
-    Txn, WriteId,
+    Claim, Compare, Delete, JobOutcome, Mode, Op, Put, Refusal, Relation, Remark, RequestId, Revision, SessionId, Span,
+    Target, Txn, WriteId,
     command::ATTEMPT_DRAWN,
     limits,
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::v1;
-use ringfence_service::{Freshness, Remark, Statement, Underway, writes::Identified};
+use ringfence_service::{Freshness, Statement, Underway, writes::Identified};
 use tonic::{Request, Status};
 
 use super::errors::{invalid, limit_exceeded, refused};

@@ -12,6 +12,7 @@
 pub mod calls;
 pub(crate) mod keys;
 pub(crate) mod queues;
+pub mod remark;
 pub(crate) mod withdrawal;
 
 use bytes::Bytes;

@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
-    Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Opener, Put, PutClaim, Refusal, Reply, Request,
-    RequestId, SessionId, SessionKind, State, Txn, WriteId, Writer,
+    Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Opener, Put, PutClaim, Refusal, Remark, Reply,
+    Request, RequestId, SessionId, SessionKind, State, Txn, WriteId, Writer,
     access::{AccessChange, User},
     calls::{Call, CallClaims},
     query::Stats,
@@ -172,12 +172,16 @@ fn level_7() {
         open(SessionId(9), Opener::Machine),
         Command::Tree(Tree { ids: vec![Identity::SaslSuper], ..Tree::default() }),
     ];
-    let (mut state, requests) = (state(), commands.map(Request::from));
+    let mut state = state();
+    let mut requests = Vec::from(commands.map(Request::from));
+    for remark in [Remark::GaveUp("max-hold".into()), Remark::Forced(String::new()), Remark::Stopped("gzip".into())] {
+        requests.push(Request { remark: Some(Box::new(remark)), ..Command::AdvanceRevision { to: 0 }.into() });
+    }
     assert!(requests[1..].iter().all(|request| request.level() == 7));
     for request in &requests {
         assert_eq!(&ringfence_codec::request_from(codec::request_to(request)).unwrap(), request);
     }
-    state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.to_vec() });
+    state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests });
 
     let records: Vec<_> = state.records().map(Result::unwrap).collect();
     let decoded =

@@ -1,18 +1,17 @@
 //! Ends sessions and claims, with what the caller tells the lock history.
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use ringfence_core::{Command, JobOutcome, Refusal, Reply, Request, RequestId, SessionId, levels::LEVEL_OUTCOMES};
+use ringfence_core::{
+    Command, JobOutcome, Refusal, Remark, Reply, Request, RequestId, SessionId,
+    levels::{LEVEL_OUTCOMES, LEVEL_REMARKS},
+};
 
 use super::{
     service::Service,
     write_path::{Scope, last_reply},
     writes::{CloseSession, Write},
 };
-use crate::{
-    errors::{Result, ServiceError},
-    remark::Remark,
-};
+use crate::errors::{Result, ServiceError};
 
 /// An attempt to close an attached session fails if its client has written meanwhile. It still
 /// disconnects the client, so the second attempt nearly always succeeds.
@@ -34,31 +33,21 @@ impl From<Option<Remark>> for Statement {
 impl Service {
     /// Writes like [`Service::write`] without an id, and puts the statement into the log.
     pub async fn write_with<W: Write>(&self, write: W, statement: impl Into<Statement>) -> Result<W::Reply> {
-        let Statement { remark, outcome } = statement.into();
-        if outcome.is_some() && self.level() < LEVEL_OUTCOMES {
+        let request = self.explain(write.command().into(), statement.into()).await?;
+        W::reply(self.submit(request, None).await?).ok_or(ServiceError::UnexpectedReply)
+    }
+
+    /// Adds as much of a statement as the cluster's level allows. A release must not fail over it
+    /// while the cluster is upgraded.
+    async fn explain(&self, request: Request, Statement { remark, outcome }: Statement) -> Result<Request> {
+        let is_cut = |is_given: bool, level| is_given && self.level() < level;
+        if is_cut(outcome.is_some(), LEVEL_OUTCOMES) || is_cut(remark.is_some(), LEVEL_REMARKS) {
             // After an outage, this member may have yet to replay its log.
             self.catch_up().await?;
         }
-        // A release must not fail over its outcome while the cluster is upgraded.
         let outcome = outcome.filter(|_| self.level() >= LEVEL_OUTCOMES);
-        let request = Request { outcome, ..write.command().into() };
-        let reply = match remark {
-            Some(remark) => self.execute_with(vec![self.accept(request).await?], &remark).await,
-            None => self.submit(request, None).await,
-        };
-        W::reply(reply?).ok_or(ServiceError::UnexpectedReply)
-    }
-
-    /// Proposes requests in one entry, with a remark on the last, and returns the last's reply.
-    fn execute_with(&self, mut requests: Vec<Request>, remark: &Remark) -> BoxFuture<'_, Result<Reply>> {
-        let count = requests.len();
-        let remark = requests.last().and_then(|last| remark.after(&last.command));
-        requests.extend(remark);
-        Box::pin(self.attend(None, async move {
-            let mut replies = self.execute(&mut requests, Scope::All, &mut 0).await?;
-            replies.truncate(count);
-            last_reply(replies)
-        }))
+        let remark = remark.filter(|_| self.level() >= LEVEL_REMARKS).map(Box::new);
+        Ok(Request { outcome, remark, ..request })
     }
 
     /// Closes a session of any kind, and returns the number of its keys and claims.
@@ -84,7 +73,10 @@ impl Service {
     async fn close_attached(&self, id: SessionId, remark: Remark) -> Result<Reply> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up().await?;
-            match self.execute_with(self.takeover(id)?, &remark).await {
+            let [attach, close] = self.takeover(id)?;
+            let mut requests = [attach, self.explain(close, Some(remark.clone()).into()).await?];
+            let closed = async { last_reply(self.execute(&mut requests, Scope::All, &mut 0).await?) };
+            match self.attend(None, closed).await {
                 Err(ServiceError::Refused(
                     Refusal::SequenceReused { .. } | Refusal::SequenceTooOld { .. } | Refusal::ReplyNotKept { .. },
                 )) => {}
@@ -94,7 +86,7 @@ impl Service {
         Err(Refusal::AttachedElsewhere(id).into())
     }
 
-    fn takeover(&self, id: SessionId) -> Result<Vec<Request>> {
+    fn takeover(&self, id: SessionId) -> Result<[Request; 2]> {
         let (_, state) = self.member().replica.state();
         let session = state.session_ref(id).ok_or(Refusal::SessionUnknown(id))?;
         let password = Bytes::copy_from_slice(session.password());
@@ -104,6 +96,6 @@ impl Service {
             connection,
             ..Command::CloseSession { id }.into()
         };
-        Ok(vec![Command::AttachSession { id, password, connection }.into(), close])
+        Ok([Command::AttachSession { id, password, connection }.into(), close])
     }
 }

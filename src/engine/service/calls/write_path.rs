@@ -16,7 +16,6 @@ use crate::{
     errors::{Result, ServiceError},
     limits::WRITES_DRAIN_TIMEOUT,
     proposer::{Replies, WriteError},
-    remark::is_remark,
 };
 
 /// Maximum number of attempts when access rules change during a write.
@@ -75,11 +74,6 @@ impl Service {
     /// Checks a write against the caller's roles and quotas, and appends it to `entry`.
     async fn admit(&self, request: &mut Request, entry: &mut Vec<Request>, scope: Scope) -> Result<()> {
         let (member, principal) = (self.member(), self.principal());
-        if let Some(explained) = entry.last().filter(|_| is_remark(request)) {
-            let by = explained.by.clone();
-            entry.push(Request { by, ..request.clone() });
-            return Ok(());
-        }
         if scope == Scope::Prefix {
             member.check(request).await?;
         }

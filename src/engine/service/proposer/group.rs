@@ -220,7 +220,8 @@ pub fn weight(request: &Request) -> usize {
         | Command::RaiseLevel { .. }
         | Command::SetInstance { .. } => 0,
     };
-    FIXED + command + request.writer.as_ref().map_or(0, |writer| writer.user.len())
+    let remark = request.remark.as_ref().map_or(0, |remark| remark.text().len());
+    FIXED + command + remark + request.writer.as_ref().map_or(0, |writer| writer.user.len())
 }
 
 fn access_weight(change: &AccessChange) -> usize {

@@ -3,11 +3,11 @@
 use std::{future::pending, pin::pin, time::Duration};
 
 use futures::future::{BoxFuture, select_all};
-use ringfence_core::{Claim, ClaimView, OpenSession, Refusal, SessionId, query::Owner};
+use ringfence_core::{Claim, ClaimView, OpenSession, Refusal, Remark, SessionId, query::Owner};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
-    Leaving, Remark, Service, ServiceError,
+    Leaving, Service, ServiceError,
     calls::writes::CloseSession,
     locks::{self, Until},
     watch::Signal,

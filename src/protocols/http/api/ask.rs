@@ -11,6 +11,7 @@ use axum::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::{
+    Remark,
     levels::LEVEL_NEWEST,
     limits::{self, OWNER_BYTES_MAX},
 };
@@ -19,7 +20,7 @@ use ringfence_listen::{
     body::{self, Unread},
     limits::BODY_TIMEOUT,
 };
-use ringfence_service::{Freshness, Remark, Service};
+use ringfence_service::{Freshness, Service};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,9 +1,8 @@
 //! Routes for sessions. HTTP clients must renew their sessions themselves.
 
 use axum::http::Method;
-use ringfence_core::{SessionId, query::Sessions as Page};
+use ringfence_core::{Remark, SessionId, query::Sessions as Page};
 use ringfence_input::values;
-use ringfence_service::Remark;
 use schemars::JsonSchema;
 use serde::Serialize;
 

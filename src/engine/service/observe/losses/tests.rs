@@ -2,7 +2,11 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, sync::Arc};
 
-use ringfence_core::{Caller, Claim, Command, Entry, JobOutcome, SessionId, levels::LEVEL_OUTCOMES, query::Stats};
+use ringfence_core::{
+    Caller, Claim, Command, Entry, JobOutcome, Remark, SessionId,
+    levels::{LEVEL_OUTCOMES, LEVEL_REMARKS},
+    query::Stats,
+};
 use ringfence_proto::{
     peer::{HoldSearch, LockRecords, NameRange, Stretch},
     v1::{LockHistoryRequest, LockHistoryResponse, Period, RecordedHold},
@@ -15,7 +19,7 @@ use super::{
     intake::{Intake, KEPT_PER_MINUTE, LOGGED_PER_MINUTE, NODES_KEPT},
 };
 use crate::{
-    Remark, ended,
+    ended,
     fake::{close, entry, open},
     observe::{
         lock_history::combine,
@@ -192,10 +196,11 @@ fn a_full_archive_drops_the_oldest_expiries_and_begins_later() {
 fn a_remark_changes_no_hash_and_an_answer_prefers_the_member_that_knows_it() {
     let [older, newer] = [None, Remark::gave_up(b"unrenewed")].map(|remark| {
         let member = Member::start(None, 7);
+        member.apply(1, [Command::RaiseLevel { level: LEVEL_REMARKS }]);
         member.apply(1000, take(1, 9000));
         let mut closing = entry(2000, [close(1)]);
-        closing.requests.extend(remark.and_then(|remark| remark.after(&close(1))));
-        member.replica.apply(3, Some(&closing));
+        closing.requests[0].remark = remark.map(Box::new);
+        member.replica.apply(member.replica.applied() + 1, Some(&closing));
         member
     });
     assert_eq!(older.replica.read(&Stats).unwrap().hash, newer.replica.read(&Stats).unwrap().hash);
@@ -203,6 +208,21 @@ fn a_remark_changes_no_hash_and_an_answer_prefers_the_member_that_knows_it() {
         let answer = ask(&members, LockHistoryRequest { name: "l1".into(), limit: 9, ..LockHistoryRequest::default() });
         let [hold] = &answer.holds[..] else { panic!("{answer:?}") };
         assert_eq!((hold.lost, &*hold.ended, &*hold.reason, &*hold.by), (true, "gave_up", "unrenewed", ""));
+    }
+}
+
+#[test]
+fn a_log_of_version_0_9_keeps_its_remarks() {
+    for (password, ended, reason) in
+        [("gave up: max-hold", "gave_up", "max-hold"), ("forced: stuck", "closed", "stuck")]
+    {
+        let member = Member::start(None, 7);
+        member.apply(1000, take(1, 9000));
+        let remark = Command::AttachSession { id: SessionId(1), password: password.into(), connection: 0 };
+        member.replica.apply(3, Some(&entry(2000, [close(1), remark])));
+        let answer =
+            ask(&[&member], LockHistoryRequest { name: "l1".into(), limit: 9, ..LockHistoryRequest::default() });
+        assert_eq!((&*answer.holds[0].ended, &*answer.holds[0].reason), (ended, reason));
     }
 }
 
