@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use ringfence_proto::storage as pb;
 
-use crate::types::{Addresses, LeaderId, LogEntry, LogId, Membership, Proposal, StoredMembership, Vote};
+use crate::types::{AddressFields, Addresses, LeaderId, LogEntry, LogId, Membership, Proposal, StoredMembership, Vote};
 pub use ringfence_codec::{
     DecodeError, decode, entry_from, entry_to, request_from, request_to, result_from, result_to,
 };
@@ -54,7 +54,7 @@ pub fn membership_from(message: pb::Membership) -> Result<Membership, DecodeErro
         .members
         .into_iter()
         .map(|pb::Member { id, client_address: client, peer_address: peer }| {
-            (id, Addresses { client, peer, promote: message.promote.contains(&id) })
+            (id, AddressFields { client, peer, promote: message.promote.contains(&id) }.into())
         })
         .collect::<BTreeMap<_, _>>();
     if configs.is_empty() && members.is_empty() {

@@ -1,14 +1,18 @@
 //! The data that log entries carry: a proposal, or the addresses in a membership.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 use ringfence_codec::{self as codec, DecodeError};
 use ringfence_consensus::Placement;
 use ringfence_core::Entry;
 
+/// A member's addresses. Clones share them, because openraft makes forty for each entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Addresses {
+pub struct Addresses(Arc<AddressFields>);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct AddressFields {
     /// `host:port` for clients.
     pub client: String,
     /// `host:port` for members.
@@ -16,6 +20,26 @@ pub struct Addresses {
     /// Whether the leader should promote this learner once it has caught up. Only a restore sets
     /// this flag.
     pub promote: bool,
+}
+
+impl Addresses {
+    pub fn new(client: String, peer: String) -> Self {
+        AddressFields { client, peer, promote: false }.into()
+    }
+}
+
+impl From<AddressFields> for Addresses {
+    fn from(fields: AddressFields) -> Self {
+        Self(Arc::new(fields))
+    }
+}
+
+impl Deref for Addresses {
+    type Target = AddressFields;
+
+    fn deref(&self) -> &AddressFields {
+        &self.0
+    }
 }
 
 /// An entry that raft replicates, together with its encoding. The entry is encoded only once, and

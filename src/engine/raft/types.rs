@@ -3,7 +3,7 @@
 use openraft::type_config::alias;
 use ringfence_core::{Refusal, Reply};
 
-pub use super::payload::{Addresses, Proposal};
+pub use super::payload::{AddressFields, Addresses, Proposal};
 use super::runtime::Runtime;
 
 openraft::declare_raft_types!(

@@ -117,7 +117,7 @@ impl Administrator {
         }
         check_addresses(&member, &self.members())?;
         expect_itself(&self.pool, &member).await?;
-        let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
+        let addresses = Addresses::new(member.client_address, member.peer_address);
         // Make the change only if the configuration is still the same: a member that was added
         // meanwhile could have the same address.
         self.change_of(configuration, ChangeMembers::AddNodes(BTreeMap::from([(member.id, addresses)]))).await

@@ -73,7 +73,7 @@ async fn a_member_is_readmitted_after_its_pause_with_the_records_of_all_disks() 
     let vote = readmission.leading_vote().unwrap();
     let record = DiskRecord { node: 3, disk: 7, since: Some(codec::log_id_to(&log_id(1, 1))) };
     readmission.parts.admission.disks.merge(&[record]);
-    let addresses = Addresses { peer: plan.member(2).peer_address, ..Addresses::default() };
+    let addresses = Addresses::new(String::new(), plan.member(2).peer_address);
     let check = async |wait| {
         let of = (vote, parts.participation.start);
         let failed = Attempts { of, barrier: None, pause: POLL_EVERY, not_before: Instant::now() + wait };

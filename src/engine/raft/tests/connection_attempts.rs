@@ -84,7 +84,7 @@ async fn writes_and_reads_add_no_attempts_to_reach_a_member_that_is_down() {
 async fn a_founder_asks_for_no_vote_until_it_takes_part() {
     let port = Port::open();
     let mut network = network().await;
-    let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
+    let member = Addresses::new(String::new(), port.address.to_string());
     let mut link = network.new_client(2, &member).await;
     let request = || VoteRequest::<TypeConfig>::new(Vote::new(1, 1), None);
     let option = || RPCOption::new(Duration::from_secs(60));

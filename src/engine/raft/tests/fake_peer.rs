@@ -27,7 +27,7 @@ where
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let peer = incoming.local_addr().unwrap().to_string();
     tokio::spawn(Server::builder().serve_with_incoming(Port(Arc::new(answer)), incoming));
-    Addresses { peer, ..Addresses::default() }
+    Addresses::new(String::new(), peer)
 }
 
 struct Port<Q, A>(Arc<dyn Fn(Q) -> A + Send + Sync>);

@@ -53,8 +53,7 @@ pub fn place(index: u64) -> LogId {
 }
 
 pub fn membership() -> Membership {
-    let address =
-        |id: u64| Addresses { client: format!("host{id}:7601"), peer: format!("host{id}:7611"), promote: false };
+    let address = |id: u64| Addresses::new(format!("host{id}:7601"), format!("host{id}:7611"));
     let members: BTreeMap<u64, Addresses> = (1..=4).map(|id| (id, address(id))).collect();
     Membership::new(vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])], members).unwrap()
 }

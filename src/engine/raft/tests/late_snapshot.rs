@@ -28,7 +28,7 @@ struct Leader {
 impl Leader {
     async fn of(plan: &Plan) -> Self {
         let mut network = network().await;
-        let member = Addresses { client: String::new(), peer: plan.member(2).peer_address, promote: false };
+        let member = Addresses::new(String::new(), plan.member(2).peer_address);
         let log = network.new_client(2, &member).await;
         Self { network, member, log }
     }

@@ -29,7 +29,7 @@ use crate::{
         log_store::record,
         snapshots::{Snapshots, files::Files},
     },
-    types::{Addresses, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
+    types::{AddressFields, Addresses, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
 };
 
 /// The term and the index of the new cluster's snapshot. They equal those of the first entry after
@@ -78,7 +78,7 @@ impl FirstDisk<'_> {
         let first = LogId { leader_id: LeaderId { term: FIRST, node_id: own.id }, index: FIRST };
         let node = |member: &Member| {
             let (client, peer) = (member.client_address.clone(), member.peer_address.clone());
-            (member.id, Addresses { client, peer, promote: member.id != own.id })
+            (member.id, AddressFields { client, peer, promote: member.id != own.id }.into())
         };
         let nodes: BTreeMap<u64, Addresses> = others.iter().chain([own]).map(node).collect();
         let members = Membership::new(vec![BTreeSet::from([own.id])], nodes).map_err(io::Error::other)?;
