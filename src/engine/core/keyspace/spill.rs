@@ -62,7 +62,8 @@ pub struct SpillBatch {
     pub(crate) after: Revision,
     /// The batch covers versions replaced up to and including this revision.
     pub(crate) until: Revision,
-    pub(crate) versions: Vec<PastVersion>,
+    /// Each version, after its index in its key's list.
+    pub(crate) versions: Vec<(usize, PastVersion)>,
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -84,7 +85,7 @@ impl SpillBatch {
 pub struct SpilledBatch {
     pub(crate) after: Revision,
     pub(crate) until: Revision,
-    pub(crate) versions: std::vec::IntoIter<PastVersion>,
+    pub(crate) versions: std::vec::IntoIter<(usize, PastVersion)>,
     pub(crate) spill: Arc<dyn Spill>,
     /// The next version's offset in the spill.
     pub(crate) offset: u64,

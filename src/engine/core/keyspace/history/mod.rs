@@ -7,6 +7,7 @@ pub(crate) mod past_version;
 mod spills;
 mod versions;
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -107,11 +108,7 @@ impl History {
 
     /// Returns a key's newest past version at or before a revision.
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<&PastVersion> {
-        let versions = self.by_key.get(key)?;
-        match versions.find(revision) {
-            Ok(index) => versions.get(index),
-            Err(index) => versions.get(index.checked_sub(1)?),
-        }
+        self.by_key.get(key)?.before(revision.saturating_add(1), None).map(|(_, version)| version)
     }
 
     /// Returns all past versions of a key, oldest first.
@@ -226,18 +223,24 @@ impl History {
         let after = self.spills.until.max(compacted);
         let mut batch = SpillBatch { after: self.spills.until, until: after, versions: Vec::new(), bytes: Vec::new() };
         let revisions = self.revisions_from(after + 1).take(limits.revisions_max);
+        // A key's versions are replaced in order, so each follows the one that was found last.
+        let mut next_indexes = BTreeMap::new();
         for revision in revisions.take_while(|revision| revision.revision() <= limits.upto) {
             if batch.bytes.len() >= limits.bytes_max {
                 break;
             }
             batch.until = revision.revision();
-            // Find the versions that this revision replaced.
-            let replaced = revision.versions().iter().filter_map(|version| self.at(version.key(), batch.until - 1));
-            for (version, packed) in replaced.filter_map(|version| Some((version, version.in_memory().ok()?))) {
-                if packed.value().len() >= limits.value_bytes_min {
+            for key in revision.versions().iter().map(PastVersion::key) {
+                let next = next_indexes.entry(key).or_default();
+                let replaced = self.by_key.get(key).and_then(|versions| versions.before(batch.until, *next));
+                let Some((index, version)) = replaced else { continue };
+                *next = Some(index + 1);
+                if let Ok(packed) = version.in_memory()
+                    && packed.value().len() >= limits.value_bytes_min
+                {
                     batch.bytes.extend_from_slice(&checksum(version, packed.as_ref()));
                     batch.bytes.extend_from_slice(packed.as_ref());
-                    batch.versions.push(version.clone());
+                    batch.versions.push((index, version.clone()));
                 }
             }
         }
@@ -256,24 +259,29 @@ impl History {
             return false;
         }
         let spill = self.spills.number(&batch.spill, batch.until);
-        for version in batch.versions.by_ref().take(versions_max) {
+        for (index, version) in batch.versions.by_ref().take(versions_max) {
             // Every version in a batch is in memory, so the `continue` is never reached.
             let Ok(packed) = version.in_memory() else { continue };
             let bytes = packed.as_ref().len() as u64;
             let location = SpillLocation { spill, offset: batch.offset, bytes, size: packed.size() as u64 };
             batch.offset += CHECKSUM_BYTES as u64 + bytes;
             // This does nothing if the version was compacted meanwhile.
-            self.replace(&version, &PastVersion::spilled(packed, location));
+            self.replace(&version, index, &PastVersion::spilled(packed, location));
         }
         batch.versions.len() > 0
     }
 
     /// Replaces `version` with `other` in both `by_key` and `revisions`. Does nothing where
-    /// `version` is no longer present.
-    fn replace(&mut self, version: &PastVersion, other: &PastVersion) {
+    /// `version` is no longer present. `index` is its place in its key's list, unless a compaction
+    /// has moved it.
+    fn replace(&mut self, version: &PastVersion, index: usize, other: &PastVersion) {
         let revision = version.mod_revision();
+        let find = |versions: &Versions| match versions.get(index) {
+            Some(found) if found.is(version) => Ok(index),
+            _ => versions.find(revision),
+        };
         if let Some(versions) = self.by_key.get_mut(version.key())
-            && let Ok(index) = versions.find(revision)
+            && let Ok(index) = find(versions)
             && let Some(found) = Arc::make_mut(versions).get_mut(index).filter(|found| found.is(version))
         {
             *found = other.clone();

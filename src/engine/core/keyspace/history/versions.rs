@@ -57,6 +57,16 @@ impl Versions {
         }
     }
 
+    /// Returns the newest version before `revision`, with its index. A right `guess` saves the
+    /// search, which is slow in a long list.
+    pub fn before(&self, revision: Revision, guess: Option<usize>) -> Option<(usize, &PastVersion)> {
+        let earlier = |index| Some((index, self.get(index).filter(|version| version.mod_revision() < revision)?));
+        guess.and_then(earlier).filter(|(index, _)| earlier(index + 1).is_none()).or_else(|| {
+            let (Ok(index) | Err(index)) = self.find(revision);
+            earlier(index.checked_sub(1)?)
+        })
+    }
+
     pub fn push(&mut self, version: PastVersion) {
         if let Self::Short(versions) = self
             && versions.len() == SHORT_MAX
