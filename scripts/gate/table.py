@@ -216,7 +216,8 @@ STEPS = [
         measure("patterns", "--small"),
         measure("overload", "--small"),
         measure("instructions"),
-        # This has limits. An unoptimised server is so slow that its timers add calls to each entry.
+        # These have limits. An unoptimised server is so slow that its timers add to each entry.
+        real("measure/members", "measure", "scripts/instructions members", needs=""),
         real("measure/entry-calls", "measure", "scripts/entry-calls", needs=""),
         measure("request-costs", '"$RINGFENCED" "$RINGFENCED" 1'),
         measure("large-requests", '"$RINGFENCED" --small'),

@@ -18,8 +18,9 @@ from typing import BinaryIO
 from testbed import Failed, output, reserve_port
 from testbed.members import Members
 
-LONE_PUT_MAX = 10_000_000
-PIPELINED_PUT_MAX = 10_000_000
+# Two runs agree within 5 %.
+LONE_PUT_MAX = 620_000
+PIPELINED_PUT_MAX = 105_000
 
 LONE_SECONDS = 10
 CLIENTS = 12
@@ -75,7 +76,7 @@ class Counter:
         self.dumps = 0
         members.advertised = members.endpoints.split(",")
         members.launcher = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home}/%p"]
-        # Members run about fifty times slower under callgrind.
+        # Members run many times slower under callgrind.
         members.flags = ["--election-timeout-ms-min=4000", "--election-timeout-ms-max=6000"]
         members.own_flags = [
             [f"--zookeeper-listen=127.0.0.1:{port}"] for port in self.zookeeper_ports
@@ -108,8 +109,8 @@ class Counter:
     def lone(self) -> int:
         options = f"--clients=1 --warmup=0s --duration={LONE_SECONDS}s --keys=100 --keep"
         leader = self.members.endpoints.split(",")[self.members.leader()]
-        command = [self.programs / "ringfence", "--json", f"--endpoints={leader}", "bench", "put"]
-        result = output(*command, *options.split(), env=self.members.environment)
+        words = f"--json --endpoints={leader} bench put {options}".split()
+        result = output(self.programs / "ringfence", *words, env=self.members.environment)
         return int(json.loads(result.splitlines()[-1])["ops"])
 
     def pipelined(self) -> int:
