@@ -61,8 +61,7 @@ build_programs() {
     # Tests enable more features of tokio. Naming one small test enables them here too; otherwise
     # scripts/test would build nearly everything again after scripts/demo.
     [[ $profile != dev ]] || targets+=(--test lint)
-    # Yield to the simulation's build, which would otherwise end last, on one processor.
-    MALLOC_CONF=$rustc_malloc nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
+    cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
 # The PYTHONPATH of a script that imports from scripts/internal, or `testbed` from tests/support.

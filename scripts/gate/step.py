@@ -11,15 +11,14 @@ class Lane(Enum):
 
     # Cargo locks its directory, so each directory has one lane.
     NATIVE = "compiles in target/debug"
-    SIMULATED = "compiles in target/madsim"
     TOOLS = "installs and lints"
     # These two begin when the others have ended: a compiler at normal priority makes the members of
     # a real cluster miss their deadlines. IDLE uses the processors while the real clusters wait.
-    IDLE = "runs at a low priority"
+    IDLE = "compiles in target/madsim and simulates, at a low priority"
     REAL = "runs real clusters"
 
 
-COMPILERS = (Lane.NATIVE, Lane.SIMULATED, Lane.TOOLS)
+COMPILERS = (Lane.NATIVE, Lane.TOOLS)
 
 
 @dataclass(frozen=True)

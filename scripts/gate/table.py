@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from step import Lane, Step
 
-NATIVE, SIMULATED, TOOLS, IDLE, REAL = Lane
+NATIVE, TOOLS, IDLE, REAL = Lane
 RELEASED = "tests/compat/released/run"
 HICCUPS = "tests/compat/hiccups/run"
 CLIENTS = "scripts/languages clients"
@@ -75,8 +75,8 @@ STEPS = [
                  install("install-arm", "install_arm"),
                  install("install-measuring", "install_measuring")),
 
-    # The packages' check often waits for downloads, so it runs while the simulation's build can
-    # use all processors. Both checks may install cargo-deny, so they share a lane.
+    # The packages' check often waits for downloads, so it runs while the linters can use all
+    # processors. Both checks may install cargo-deny, so they share a lane.
     verify("licences", NATIVE, "licences"),
     verify("packages", NATIVE, "scripts/packages check", after="install"),
     # One call of cargo keeps more processors busy than several, so the widest build comes first.
@@ -87,8 +87,6 @@ STEPS = [
     build("build-programs", NATIVE,
           "build_programs --example={leader,fenced_postgres,conformance_driver}"),
     build("build-broken-disk", NATIVE, "broken_disk --no-run"),
-    build("build-simulation", SIMULATED, "scripts/simulate --build"),
-    build("build-sample", SIMULATED, "sample --list >/dev/null"),
 
     verify("format", TOOLS, "cargo fmt --all --check"),
     verify("gate", TOOLS, "python3 -B scripts/gate/test_gate.py"),
@@ -111,6 +109,8 @@ STEPS = [
     *only_in_all(Step("macos", "systems", TOOLS, "check_macos"),
                  Step("windows", "systems", TOOLS, "check_windows")),
 
+    build("build-simulation", IDLE, "scripts/simulate --build"),
+    build("build-sample", IDLE, "sample --list >/dev/null"),
     Step("sample", "default", IDLE, "sample --seeds 2 --from 1", needs=("build-sample",)),
     # This has the scenarios and the kept schedules.
     simulated("simulation", "simulated_test --no-fail-fast"),

@@ -40,8 +40,7 @@ with_own_tmp() {
 # those anyway sets TESTS_BUILD='', so that it needn't build a second end-to-end program.
 tests_build=${TESTS_BUILD---no-default-features}
 build_default_tests() {
-    # Yield to the simulation's build, as `build_programs` does.
-    MALLOC_CONF=$rustc_malloc nice cargo build --locked --bins --tests $tests_build && build_programs
+    cargo build --locked --bins --tests $tests_build && build_programs
 }
 build_all_tests() { cargo build --locked --workspace --bins --tests && build_programs; }
 # These tests of the product lie in the test tools' crates.

@@ -88,7 +88,7 @@ class Fake(unittest.TestCase):
         (self.root / path).write_text(text, encoding="utf-8")
 
     def table(self, *steps: str) -> None:
-        head = "from step import *\nNATIVE, SIMULATED, TOOLS, IDLE, REAL = Lane\n"
+        head = "from step import *\nNATIVE, TOOLS, IDLE, REAL = Lane\n"
         self.write("gate/table.py", f"{head}STEPS = [{', '.join(f'Step({s})' for s in steps)}]")
 
     def start(self, *words: str) -> subprocess.Popen[str]:
@@ -152,7 +152,7 @@ class Runner(Fake):
     def test_lanes_overlap_but_no_compiler_meets_a_cluster(self) -> None:
         self.table(
             '"a", "verify", NATIVE, "touch a; await b; sleep 0.2; touch built"',
-            '"b", "verify", SIMULATED, "touch b; await a"',
+            '"b", "verify", TOOLS, "touch b; await a"',
             '"next", "verify", NATIVE, "test -e built"',
             '"idle", "long", IDLE, "test -e built && touch idle; await real; echo nice $(nice)"',
             '"real", "long", REAL, "test -e built && touch real; await idle; sleep 0.2; touch end"',
