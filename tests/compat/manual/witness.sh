@@ -96,7 +96,11 @@ has_all_voters() {
 
 has_no_alarm() { metrics "$1" >figures && ! grep '^ringfence_alarm.* 1$' figures; }
 
-grants_locks() { metrics "${hosts[0]}" >figures && grep -q '^ringfence_alarm{kind="restored"} 0$' figures; }
+grants_locks() {
+    # `hosts` is indexed by the members' ids, which have gaps.
+    local members=("${hosts[@]}")
+    metrics "${members[0]}" >figures && grep -q '^ringfence_alarm{kind="restored"} 0$' figures
+}
 
 check_client() {
     touch done-writing
