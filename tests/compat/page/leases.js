@@ -31,3 +31,10 @@ export async function onlyARenewalShowsThatAHolderLives() {
   second.kill();
   expectFaults(/net::ERR_|status of 503/);
 }
+
+export async function aDurationKeepsItsSecondUnit({ base, send }) {
+  const { session } = await send("POST", "sessions?ttl=1795s");
+  await visit(`${base}/#/sessions/${session}`);
+  await sees("of 29 min 55 s left");
+  await send("DELETE", `sessions/${session}`);
+}

@@ -10,7 +10,7 @@ import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./d
 import { thePageOutlivesItsMember } from "./failures.js";
 import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
-import { onlyARenewalShowsThatAHolderLives } from "./leases.js";
+import { aDurationKeepsItsSecondUnit, onlyARenewalShowsThatAHolderLives } from "./leases.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import {
@@ -57,6 +57,7 @@ const TESTS = [
   joinersShowOnlyOutsideWordsAndEmoji,
   theHistoryShowsEachAttemptOfAJob,
   theFinderLeadsToALostLockAndADeletedKey,
+  aDurationKeepsItsSecondUnit,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,

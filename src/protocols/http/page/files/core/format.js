@@ -16,14 +16,20 @@ export function size(bytes) {
   return `${figure(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
-/** @param {number} ms */
+/** @param {number} whole @param {string} unit @param {number} rest @param {string} smaller */
+const twoUnits = (whole, unit, rest, smaller) => (rest ? `${whole} ${unit} ${rest} ${smaller}` : `${whole} ${unit}`);
+
+/**
+ * A duration in its two largest units.
+ * @param {number} ms
+ */
 export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1000));
   const [minutes, hours] = [Math.floor(seconds / 60), Math.floor(seconds / 3600)];
   if (minutes < 1) return `${seconds} s`;
-  if (hours < 1) return `${minutes} min`;
-  if (hours < 48) return minutes % 60 ? `${hours} h ${minutes % 60} min` : `${hours} h`;
-  return `${Math.floor(hours / 24)} days`;
+  if (hours < 1) return twoUnits(minutes, "min", seconds % 60, "s");
+  if (hours < 48) return twoUnits(hours, "h", minutes % 60, "min");
+  return twoUnits(Math.floor(hours / 24), "days", hours % 24, "h");
 }
 
 /**
