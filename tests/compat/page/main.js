@@ -10,7 +10,11 @@ import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./d
 import { thePageOutlivesItsMember } from "./failures.js";
 import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
-import { aDurationKeepsItsSecondUnit, onlyARenewalShowsThatAHolderLives } from "./leases.js";
+import {
+  aDurationKeepsItsSecondUnit,
+  aFrozenHolderIsNotCalledAlive,
+  aRenewalFromBeforeAnOutageIsNotShownAsRecent,
+} from "./leases.js";
 import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lifetimes.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import {
@@ -58,11 +62,12 @@ const TESTS = [
   theHistoryShowsEachAttemptOfAJob,
   theFinderLeadsToALostLockAndADeletedKey,
   aDurationKeepsItsSecondUnit,
+  aFrozenHolderIsNotCalledAlive,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
   aRefusedWriteNamesTheWrite,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
-  onlyARenewalShowsThatAHolderLives,
+  aRenewalFromBeforeAnOutageIsNotShownAsRecent,
   thePageOutlivesItsMember,
 ];
 

@@ -1,5 +1,6 @@
-// What a lease says about its holder. The cluster's clock stands still during an outage, so a
-// renewal from before one looks recent until the holder renews again.
+// What is known of a lease's last renewal. It never shows that the holder still lives. The
+// cluster's clock stands still during an outage, so a renewal from before one looks recent until
+// the holder renews again.
 
 import { obstacle } from "./rights.js";
 import { now, state } from "./state.js";

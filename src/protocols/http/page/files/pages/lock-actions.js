@@ -3,10 +3,9 @@
 import { html } from "../lit/lit-html.js";
 import { ask, read, withQuery } from "../core/api.js";
 import { age, commandLine, lockName, program, programOnHost } from "../core/format.js";
-import { standing } from "../core/leases.js";
 import { lockId } from "../core/place.js";
 import { reasonField } from "../ui/action.js";
-import { holder } from "../ui/text.js";
+import { holder, renewal } from "../ui/text.js";
 
 const REASON_HINT = "goes into the history and the audit trail";
 /** The lock's page lists at most this many claims, so a dialog finds its own among them. */
@@ -64,10 +63,14 @@ function ended({ holders, waiters, owning, waiting }, claim) {
 function effectOfRelease(lock, claim) {
   const { lease } = lock.holders.find(({ token }) => token === claim.token) ?? claim;
   const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
-  const renews = lease && standing(lease, claim.claimed_wall_ms) === "renewed" ? "renews its lease and " : "";
   const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
   return html`<dl>
-    ${party("Loses it", claim, `It ${renews}may go on writing. Only storage that checks tokens refuses it.`)}
+    ${party("Loses it", claim, "If it still runs, it may go on writing. Only storage that checks tokens refuses it.")}
+    ${
+      lease &&
+      html`<dt>Its lease</dt>
+        <dd>${renewal(lease, claim.claimed_wall_ms)}</dd>`
+    }
     ${party("Gets it", next, next ? `It has waited for ${age(next.claimed_wall_ms)}.` : otherwise)}
   </dl>`;
 }

@@ -90,9 +90,10 @@ function extent({ name = "", history_since_wall_ms }, isOfKeys) {
 
 /** @param {Lease} lease @param {number} claimedAt */
 function leaseFact(lease, claimedAt) {
+  const left = `runs out in ${duration(lease.ttl_ms - lease.renewed_ms_ago)} unless renewed`;
   const meanings = {
-    renewed: "the holder is alive",
-    late: `runs out in ${duration(lease.ttl_ms - lease.renewed_ms_ago)}`,
+    renewed: left,
+    late: left,
     unknown: "this member sees no renewals now",
     unconfirmed: `since the cluster resumed at ${clock(resumedAt(), true)}`,
   };

@@ -60,8 +60,8 @@ export const pulse = html`<span class="pulse"></span>`;
 export function renewal(lease, aliveAt) {
   const elapsed = duration(lease.renewed_ms_ago);
   return {
-    renewed: html`<span>${pulse} Renewed ${elapsed} ago</span>`,
-    late: html`<span class="warning">${pulse} Silent for ${elapsed}</span>`,
+    renewed: html`<span>Renewed ${elapsed} ago</span>`,
+    late: html`<span class="warning">Silent for ${elapsed}</span>`,
     unknown: html`<span class="quiet">Not known</span>`,
     unconfirmed: html`<span class="quiet" title="Since the cluster resumed at ${clock(resumedAt(), true)}"
       >No renewal seen yet</span
