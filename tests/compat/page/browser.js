@@ -3,13 +3,17 @@
 import assert from "node:assert/strict";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
+import { certificate } from "./certificate.js";
 import { PATIENCE_MS } from "./members.js";
 
 const [, , , executablePath, pictures] = process.argv;
 const DESKTOP = { width: 1360, height: 800 };
 const PHONE = { width: 360, height: 780 };
 
-export const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
+export const browser = await chromium.launch({
+  executablePath,
+  args: ["--no-sandbox", `--ignore-certificate-errors-spki-list=${certificate.keyHash}`],
+});
 
 export async function newPage() {
   const page = await browser.newPage({ viewport: DESKTOP });
@@ -23,10 +27,13 @@ export const page = await newPage();
 export const faults = [];
 page.on("pageerror", (error) => faults.push(error.stack));
 page.on("console", (message) => message.type() === "error" && faults.push(message.text()));
-page.on("dialog", (dialog) => (faults.push("a user's script ran"), dialog.dismiss()));
+page.on("dialog", (dialog) => {
+  faults.push(dialog.type() === "beforeunload" ? "it asks before it unloads" : "a user's script ran");
+  void dialog.dismiss();
+});
 page.on(
   "request",
-  (request) => request.url().startsWith("http://127.0.0.1:") || faults.push(`it asks ${request.url()}`),
+  (request) => /^https?:\/\/127\.0\.0\.1:/.test(request.url()) || faults.push(`it asks ${request.url()}`),
 );
 
 /** Removes the faults that a test has caused on purpose. */
@@ -50,6 +57,13 @@ export async function visit(url) {
 export async function confirm(verb, report) {
   await button(verb, dialog).press("Enter");
   await focused(report);
+}
+
+/** Leaves a dialog that has typed text. */
+export async function discard() {
+  await page.keyboard.press("Escape");
+  await button("Discard", dialog).press("Enter");
+  await dialog.waitFor({ state: "detached" });
 }
 
 /** Checks WCAG 2.2 AA and the width: in the dark on a phone, and in the light on a desktop. */

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { button, confirm, dialog, expectFaults, heading, page, sees, visit } from "./browser.js";
-import { client, home, oneMember } from "./members.js";
+import { button, confirm, dialog, discard, expectFaults, heading, page, sees, visit } from "./browser.js";
+import { certificate } from "./certificate.js";
+import { client, freePorts, home, oneMember, server, start, until } from "./members.js";
 
 const PASSWORD = "wonderland";
 
@@ -14,15 +15,19 @@ async function signIn(name) {
   await page.keyboard.press("Enter");
 }
 
-/** Starts a member with a lock and a key, and signs in as `bob`, whose role has these rights. */
-async function signedInWith(rights, fragment) {
-  const member = await oneMember();
-  const ringfence = (line) =>
-    execFileSync(client, ["--endpoints", member.base, "--timeout=2m", ...line.split(" ")], {
+const commandLine =
+  (...options) =>
+  (line) =>
+    execFileSync(client, [...options, "--timeout=2m", ...line.split(" ")], {
       env: { HOME: home },
       input: PASSWORD,
       encoding: "utf8",
     });
+
+/** Starts a member with a lock and a key, and signs in as `bob`, whose role has these rights. */
+async function signedInWith(rights, fragment) {
+  const member = await oneMember();
+  const ringfence = commandLine("--endpoints", member.base);
   await member.put("shop/banner", "before");
   await member.acquire("jobs/nightly", await member.session("backup", "web-1"));
   ringfence(`role put team ${rights}`);
@@ -58,6 +63,7 @@ export async function aRefusedWriteNamesTheWrite() {
   await dialog.getByLabel("Name").fill("bank/rate");
   await button("Create", dialog).press("Enter");
   await sees("You may not write bank/rate", dialog);
+  await discard();
   await leave(member);
 }
 
@@ -72,5 +78,41 @@ export async function anEmptyListSpeaksOnlyOfWhatTheRoleSees() {
     await visit(`${member.base}/#/${fragment}`);
     await sees(text);
   }
+  await leave(member);
+}
+
+export async function theNextUserOverTlsSeesNothingOfTheLast() {
+  const [port] = await freePorts(1);
+  const base = `https://127.0.0.1:${port}`;
+  const tls = ["--client-tls-cert", certificate.file, "--client-tls-key", certificate.keyFile];
+  const member = start(server, ["--dev", "--client-listen", `127.0.0.1:${port}`, ...tls]);
+  const ringfence = commandLine("--endpoints", base, "--cacert", certificate.file);
+  await until("the member", async () => ringfence("kv put shop/secret before"));
+  ringfence("role put shop --read shop/* --write shop/*");
+  ringfence("role put bank --read bank/*");
+  ringfence("user add bob --role shop --password-file -");
+  ringfence("user add carol --role bank --password-file -");
+  ringfence("access on --admin alice");
+  await visit(`${base}/#/keys?prefix=shop/`);
+  await signIn("bob");
+  await button("New key").press("Enter");
+  await dialog.getByLabel("Name").fill("shop/merger");
+  await confirm("Create", "Created shop/merger");
+  await button("New key").press("Enter");
+  await dialog.getByLabel("Value").fill("a long text");
+
+  ringfence("user delete bob");
+  await signIn("carol");
+  await sees("You see bank/");
+  await sees("There is no key here that you may see");
+  assert.equal(await page.getByText("merger").count(), 0);
+  assert.equal(await page.locator("dialog").count(), 0);
+
+  ringfence("user add bob --role shop --password-file -");
+  await button("Menu").click();
+  await button("Sign out").click();
+  await signIn("bob");
+  assert.equal(await dialog.getByLabel("Value").inputValue(), "a long text");
+  await discard();
   await leave(member);
 }

@@ -6,7 +6,11 @@ import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
 import { browser, faults, page } from "./browser.js";
 import { theBusiestCallerShowsWithItsPrefix } from "./callers.js";
-import { aReasonNeedsMoreThanSpaces, theReleaseDialogFollowsTheQueue } from "./dialogs.js";
+import {
+  aReasonNeedsMoreThanSpaces,
+  theReleaseDialogFollowsTheQueue,
+  typedTextIsDroppedOnlyAfterAQuestion,
+} from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
@@ -20,6 +24,7 @@ import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFin
 import {
   aRefusedWriteNamesTheWrite,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
+  theNextUserOverTlsSeesNothingOfTheLast,
   typedTextOutlivesTheLogin,
 } from "./logins.js";
 import { oneMember } from "./members.js";
@@ -57,6 +62,7 @@ const TESTS = [
   anOpenVersionNeverTurnsIntoAnother,
   aWriteWithALostAnswerCountsAsSaved,
   aFailedSaveBringsTheTextBack,
+  typedTextIsDroppedOnlyAfterAQuestion,
   aReasonNeedsMoreThanSpaces,
   joinersShowOnlyOutsideWordsAndEmoji,
   theHistoryShowsEachAttemptOfAJob,
@@ -65,6 +71,7 @@ const TESTS = [
   aFrozenHolderIsNotCalledAlive,
   aNarrowRoleSeesItsPart,
   typedTextOutlivesTheLogin,
+  theNextUserOverTlsSeesNothingOfTheLast,
   aRefusedWriteNamesTheWrite,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   aRenewalFromBeforeAnOutageIsNotShownAsRecent,

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const server = process.argv[2];
+export const server = process.argv[2];
 export const client = process.env.RINGFENCE_CLI ?? join(dirname(server), "ringfence");
 
 /** The bound on every wait. It is long, so that a busy machine fails nothing. */

@@ -1,7 +1,7 @@
 // Writes that fail, or whose answers get lost.
 
 import assert from "node:assert/strict";
-import { button, confirm, dialog, expectFaults, heading, page, sees, visit } from "./browser.js";
+import { button, confirm, dialog, discard, expectFaults, heading, page, sees, visit } from "./browser.js";
 import { until } from "./members.js";
 
 async function startEditing(base, key, text) {
@@ -45,10 +45,9 @@ export async function aFailedSaveBringsTheTextBack({ base, put }) {
   });
   await button("Save as version 2", dialog).press("Enter");
   await until("the write", () => page.evaluate(() => "failWrite" in window));
-  await page.keyboard.press("Escape");
-  await page.locator("dialog").waitFor({ state: "detached" });
+  await discard();
   await page.evaluate(() => window.failWrite());
   await sees("The member didn't answer", dialog);
   assert.equal(await dialog.getByLabel("Value").inputValue(), "a long text");
-  await page.keyboard.press("Escape");
+  await discard();
 }

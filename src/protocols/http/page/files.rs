@@ -77,6 +77,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "ui/copy.js",
     "ui/dialog.js",
     "ui/filters.js",
+    "ui/form.js",
     "ui/icons.js",
     "ui/problems.js",
     "ui/table.js",

@@ -11,13 +11,14 @@
 import { render } from "./lit/lit-html.js";
 import { Refused, hasStatus, read } from "./core/api.js";
 import { here, href } from "./core/place.js";
-import { element, state } from "./core/state.js";
+import { element, state, userId } from "./core/state.js";
 import { askOthers } from "./shell/banners.js";
 import { frame, updateTab } from "./shell/frame.js";
 import { onKey } from "./shell/keyboard.js";
 import { pageAt } from "./shell/routes.js";
 import { identify, needsSignIn, signInForm } from "./shell/sign-in.js";
-import { closeDialogs, resumeDialogs } from "./ui/dialog.js";
+import { closeDialogs } from "./ui/dialog.js";
+import { showFormsOf } from "./ui/form.js";
 import { empty } from "./ui/text.js";
 
 const REFRESH_MS = 2000;
@@ -39,9 +40,12 @@ const isSamePage = (one, other) => one.part === other.part && one.name === other
 
 function draw() {
   updateTab();
+  showFormsOf(needsSignIn() ? undefined : userId());
   if (needsSignIn()) {
     const isNew = !element(".sign-in");
     loaded = undefined;
+    refusal = "";
+    closeDialogs();
     render(signInForm(), root);
     if (isNew) element("input")?.focus();
   } else if (loaded && state.overview && (!(state.lost || refusal) || isSamePage(loaded.place, here()))) {
@@ -97,7 +101,6 @@ async function refresh(byUser) {
   }
   if (!document.hidden) timer = setTimeout(refresh, REFRESH_MS, false);
   draw();
-  if (state.user && !needsSignIn()) resumeDialogs(state.user.principal);
   dispatchEvent(new Event("refreshed"));
   if (before && byUser) arrive(before, place);
 }

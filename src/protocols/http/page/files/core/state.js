@@ -10,8 +10,8 @@ export const state = {
   /** The member has stopped answering. */
   lost: false,
   /**
-   * The result of the last action.
-   * @type {{text: string, wall: number} | undefined}
+   * The result of the last action, and the `userId` that may see it.
+   * @type {{text: string, wall: number, owner: string | undefined} | undefined}
    */
   notice: undefined,
   /** Counts the loads that the user caused. Only these may move rows under the pointer. */
@@ -20,6 +20,10 @@ export const state = {
 
 /** The member's time. It stands still while the member is lost. */
 export const now = () => state.overview?.taken_wall_ms ?? Date.now();
+
+/** Tells apart the users of this tab. It is empty for an anonymous one. */
+export const userId = () =>
+  state.user && (state.user.machine ? "machine" : state.user.principal && `user ${state.user.principal}`);
 
 export const redraw = () => void dispatchEvent(new Event("redraw"));
 export const reload = () => void dispatchEvent(new Event("reload"));

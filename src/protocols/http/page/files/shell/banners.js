@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { clock, duration, shown } from "../core/format.js";
 import { here } from "../core/place.js";
 import { obstacle } from "../core/rights.js";
-import { redraw, state } from "../core/state.js";
+import { redraw, state, userId } from "../core/state.js";
 import { isApart } from "../core/verdict.js";
 import { icon, sign } from "../ui/icons.js";
 
@@ -86,12 +86,16 @@ function noLeader() {
   );
 }
 
+function notice() {
+  if (!state.notice || state.notice.owner !== userId()) return "";
+  return html`<p id="notice" class="banner success row" role="status" tabindex="-1">
+    ${icon("check", "accent")}<b class="grow">${state.notice.text}</b> <small>${clock(state.notice.wall)}</small>
+  </p>`;
+}
+
 /** @param {string} refusal */
 export const banners = (refusal) => [
   state.lost ? lostMember() : noLeader(),
   refusal && warning(alert("This page can't be loaded"), shown(refusal)),
-  state.notice &&
-    html`<p id="notice" class="banner success row" role="status" tabindex="-1">
-      ${icon("check", "accent")}<b class="grow">${state.notice.text}</b> <small>${clock(state.notice.wall)}</small>
-    </p>`,
+  notice(),
 ];

@@ -5,7 +5,7 @@ import { Refused, ask, hasStatus, read, token } from "../core/api.js";
 import { spans } from "../core/rights.js";
 import { element, redraw, reload, state } from "../core/state.js";
 import { isApart, verdict } from "../core/verdict.js";
-import { fieldsOf, suspendDialogs } from "../ui/dialog.js";
+import { fieldsOf } from "../ui/dialog.js";
 import { ring } from "../ui/icons.js";
 import { failure } from "../ui/text.js";
 
@@ -39,12 +39,8 @@ export async function identify() {
     if (hasStatus(error, 403)) [isWanted, usesToken, problem] = [true, true, /** @type {Refused} */ (error).message];
     if (!sent || sent !== token.get() || !hasStatus(error, 401)) throw error;
     token.set("");
-    const principal = state.user?.principal ?? "";
     const user = await read(WHO_AM_I);
-    if (user.enforced) {
-      [isWanted, problem] = [true, "Your login has ended. Sign in again."];
-      suspendDialogs(principal);
-    }
+    if (user.enforced) [isWanted, problem] = [true, "Your login has ended. Sign in again."];
     return user;
   }
 }

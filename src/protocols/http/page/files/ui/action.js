@@ -3,9 +3,10 @@
 import { html, nothing } from "../lit/lit-html.js";
 import { Refused } from "../core/api.js";
 import { obstacle } from "../core/rights.js";
-import { element, now, redraw, reload, state } from "../core/state.js";
+import { element, now, redraw, reload, state, userId } from "../core/state.js";
 import { command } from "./copy.js";
-import { closeDialogs, fieldsOf, openDialog } from "./dialog.js";
+import { fieldsOf } from "./dialog.js";
+import { Form } from "./form.js";
 import { failure } from "./text.js";
 
 /**
@@ -17,11 +18,12 @@ import { failure } from "./text.js";
 export function actionButton(label, action, kind = "small", { name, immediate } = {}) {
   const click = () => {
     if (obstacle()) return;
+    const owner = userId();
     if (immediate)
       action()
         .send({})
-        .then(reload, (error) => confirm(action(), describe(error)));
-    else confirm(action());
+        .then(reload, (error) => confirm(action(), owner, describe(error)));
+    else confirm(action(), owner);
   };
   return html`<button
     class=${kind}
@@ -54,16 +56,16 @@ const describe = (error) =>
     ? error.message
     : "The member didn't answer. The change may still have happened: check before you try again.";
 
-/** @param {string} result */
-function report(result) {
-  state.notice = { text: result, wall: now() };
+/** @param {string} result @param {string | undefined} owner */
+function report(result, owner) {
+  state.notice = { text: result, wall: now(), owner };
   redraw();
   element("#notice")?.focus();
   reload();
 }
 
-/** @param {Action} action */
-function confirm(action, problem = "") {
+/** @param {Action} action @param {string | undefined} owner */
+function confirm(action, owner, problem = "") {
   /** @type {Params} */
   let fields = {};
   let isBusy = false;
@@ -93,11 +95,10 @@ function confirm(action, problem = "") {
     try {
       const result = await action.send(fields);
       dialog.close();
-      report(result);
+      report(result, owner);
     } catch (error) {
       [isBusy, problem] = [false, describe(error)];
-      dialog.draw();
-      dialog.reopen();
+      dialog.open();
     }
   };
   const view = () =>
@@ -106,11 +107,11 @@ function confirm(action, problem = "") {
       ${body} ${command(action.command(fields))} ${failure(problem)}
       <footer class="row">
         <small class="grow">${action.final ? "Nobody can undo this." : ""}</small>
-        <button type="button" autofocus @click=${closeDialogs}>Cancel</button>
+        <button type="button" autofocus @click=${() => dialog.leave()}>Cancel</button>
         <button class=${action.final ? "danger" : "primary"} aria-disabled=${isBusy}>${action.verb}</button>
       </footer>
     </form>`;
-  const dialog = openDialog(action.title, view);
-  dialog.onRefresh(follow);
+  const dialog = new Form(action.title, owner, view, follow);
+  dialog.open();
   void follow();
 }
