@@ -32,6 +32,7 @@ import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
 import {
+  aDiffMarksWhatChangedAndNothingElse,
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
   joinersShowOnlyOutsideWordsAndEmoji,
@@ -58,6 +59,7 @@ const TESTS = [
   aRedisLockKeepsItsExpiry,
   aRestoredKeyReturnsToItsSession,
   theHistoryMarksTheLineThatChanged,
+  aDiffMarksWhatChangedAndNothingElse,
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
   aWriteWithALostAnswerCountsAsSaved,

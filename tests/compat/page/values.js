@@ -1,7 +1,7 @@
 // A key's value and its versions.
 
 import assert from "node:assert/strict";
-import { button, confirm, dialog, heading, page, sees, visit } from "./browser.js";
+import { audit, button, confirm, dialog, heading, page, sees, visit } from "./browser.js";
 
 export async function theHistoryMarksTheLineThatChanged({ base, put }) {
   await put("flags", '{"search":{"on":false},"cart":{"on":true}}');
@@ -11,7 +11,40 @@ export async function theHistoryMarksTheLineThatChanged({ base, put }) {
   const marked = await page
     .locator(".value > *")
     .evaluateAll((lines) => lines.flatMap((line, index) => (line.matches("ins") ? [index] : [])));
-  assert.deepEqual(marked, [2]);
+  assert.deepEqual(marked, [3]);
+}
+
+const numbered = (count, line) => Array.from({ length: count }, (_, index) => line(index));
+
+export async function aDiffMarksWhatChangedAndNothingElse({ base, put }) {
+  const old = numbered(300, (index) => `old ${index}`);
+  const fresh = numbered(900, (index) => `new ${index}`);
+  const more = numbered(900, (index) => `more ${index}`);
+  const long = numbered(5000, (index) => `line ${index}`).join("\n");
+  const cases = [
+    ['{\n "a": 1,\n "b": 2\n}', '{\n "a": 1\n "b": 2\n}', [' "a": 1,'], [' "a": 1']],
+    ['{"a":1,"b":2,"c":3}', '{"a":1,"b":2"c":3}', ['  "b": 2,', '  "c": 3'], ['  "b": 2"c": 3']],
+    ['{"a":1}', '{"a":1,"b":2}', [], ['  "b": 2']],
+    ['{"a":1,"b":2}', '{"a":1,"b": 2}', ['  "b": 2'], ['  "b": 2']],
+    ["all:\n\tmake", "all:\n  make", ["  make"], ["  make"]],
+    ["one\ntwo", "one\r\ntwo", ["one"], ["one"]],
+    ["one\ntwo\nthree", "one\nthree", ["two"], []],
+    [old.join("\n"), [...fresh, ...old, ...more].join("\n"), [], [...fresh, ...more]],
+    ["a\nb", `a\n${"a\n".repeat(2500)}b`, [], numbered(2500, () => "a")],
+    [long, long.replace("line 4900", "line 49OO"), ["line 4900"], ["line 49OO"]],
+    ["host = a\nport = 1", "host = a \nport = 1", ["host = a"], ["host = a "]],
+  ];
+  for (const [index, [before, after, removed, added]] of cases.entries()) {
+    await put(`diff${index}`, before);
+    await put(`diff${index}`, after);
+    await visit(`${base}/#/keys/diff${index}`);
+    await heading(`diff${index} version 2`);
+    assert.deepEqual(await page.locator("ins").allTextContents(), added, `case ${index}`);
+    assert.deepEqual(await page.locator("del").allTextContents(), removed, `case ${index}`);
+  }
+  assert.equal(await page.locator("ins mark").textContent(), " ");
+  await sees("changed only blanks or line ends");
+  await audit("diff");
 }
 
 export async function anEditKeepsTheLineEnds({ base, put, send }) {

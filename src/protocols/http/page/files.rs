@@ -11,6 +11,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "core/api.js",
     "core/format.js",
     "core/leases.js",
+    "core/lines.js",
     "core/place.js",
     "core/rights.js",
     "core/settings.js",
@@ -83,4 +84,5 @@ pub const FILES: &[(&str, &[u8])] = files![
     "ui/table.js",
     "ui/text.js",
     "ui/timeline.js",
+    "ui/value.js",
 ];

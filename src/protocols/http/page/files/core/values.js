@@ -1,17 +1,16 @@
-// Lays out a key's value as lines, and compares versions.
+// Lays out a key's value as lines, and compares versions. The layout never hides a change.
 
-import { diffArrays } from "../diff/diff/array.js";
 import { shown, size } from "./format.js";
+import { origins } from "./lines.js";
 
-/** The page lays out this many characters of a value. */
-export const LENGTH_MAX = 20_000;
-/**
- * A diff's time grows with the square of the added and removed lines. Beyond this many, the page
- * compares the lines by their numbers.
- */
-const EDITS_MAX = 400;
+/** @typedef {Pick<Key, "value" | "value_base64" | "deleted">} Content */
+/** @typedef {{text: string, kind: "same" | "added" | "removed"}} Line */
 
-const LINE_END = /\r\n|\r|\n/g;
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^"{}[\],:]+|"/g;
+const SUMMARY_MAX = 80;
+
+/** @param {Content} key */
+const textOf = (key) => key.value ?? `base64:${key.value_base64}`;
 
 /** @param {string} text */
 function isJson(text) {
@@ -22,95 +21,88 @@ function isJson(text) {
   }
 }
 
+/** @param {string} text */
+const isOneLine = (text) => !text.trim().includes("\n");
+
 /**
- * Indents JSON token by token, because parsing it would round large numbers.
+ * Indents JSON token by token, because parsing it would round large numbers. Each line also has
+ * the characters that it was made from.
  * @param {string} json
  */
 function indent(json) {
+  let line = { source: "", text: "" };
+  const lines = [line];
   let depth = 0;
-  const newline = () => `\n${"  ".repeat(Math.min(depth, 16))}`;
-  return json.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
-    if (token === "{" || token === "[") {
-      depth++;
-      return token + newline();
-    }
-    if (token === "}" || token === "]") {
-      depth--;
-      return newline() + token;
-    }
-    return token === "," ? token + newline() : token === ":" ? ": " : token.trim();
-  });
+  const newline = () => lines.push((line = { source: "", text: "  ".repeat(Math.max(0, Math.min(depth, 16))) }));
+  for (const [token] of json.matchAll(JSON_TOKEN)) {
+    const closes = token === "}" || token === "]";
+    const opens = token === "{" || token === "[";
+    depth += Number(opens) - Number(closes);
+    if (closes) newline();
+    line.source += token;
+    line.text += token === ":" ? ": " : token.trim();
+    if (opens || token === ",") newline();
+  }
+  return lines;
 }
 
-/** @param {Key} key */
-function lines(key) {
-  const text = (key.value ?? `base64:${key.value_base64}`).slice(0, LENGTH_MAX);
-  return (isJson(text) ? indent(text) : text).split(/\r?\n/).map((line) => shown(line.replaceAll("\t", "  ")));
-}
-
-/** @param {string} line */
-const bare = (line) => line.replace(/,$/, "");
+/** @param {string} text */
+const split = (text) => text.split("\n").map((source) => ({ source, text: source.replace(/\r$/, "") }));
 
 /**
- * For each line of `now`, finds the index of the same line in `before`. A new line has none.
- * @param {string[]} before @param {string[]} now
- * @returns {(number | undefined)[]}
+ * The lines of a version, and among them those that it removed.
+ * @param {Content} key @param {Content} [before]
+ * @returns {Line[]}
  */
-function origins(before, now) {
-  const parts = diffArrays(before, now, { maxEditLength: EDITS_MAX });
-  if (!parts) return now.map((line, index) => (line === before[index] ? index : undefined));
+export function compare(key, before) {
+  const texts = [textOf(key), textOf(before && !before.deleted ? before : key)];
+  const areJson = texts.map(isJson);
+  const hasJson = areJson.includes(true);
+  const [own = [], old = []] = texts.map((text) => (hasJson && isOneLine(text) ? indent(text) : split(text)));
+  // In valid JSON, a line's comma only says that another line follows.
+  /** @param {{source: string}} line */
+  const essence = ({ source }) => (areJson.includes(false) ? source : source.replace(/,(?=\r?$)/, ""));
+  const found = origins(old.map(essence), own.map(essence));
+  /** @type {Line[]} */
+  const lines = [];
   let next = 0;
-  return parts.flatMap(({ added, removed, value }) => {
-    if (added) return value.map(() => undefined);
-    const indexes = value.map(() => next++);
-    return removed ? [] : indexes;
-  });
-}
-
-/**
- * The lines of a version. A line is new if the other version lacks it in that place.
- * @param {Key} key @param {Key} [other]
- */
-export function compare(key, other) {
-  const own = lines(key);
-  const found = origins((other && !other.deleted ? lines(other) : own).map(bare), own.map(bare));
-  return own.map((text, index) => ({ text, isNew: found[index] === undefined }));
+  let written = 0;
+  // Each shared line ends a run of changes, and so does the value's end.
+  for (const [index, origin] of [...found, old.length].entries()) {
+    if (origin === undefined) continue;
+    for (const { text } of old.slice(next, origin)) lines.push({ text, kind: "removed" });
+    for (const { text } of own.slice(written, index)) lines.push({ text, kind: "added" });
+    if (own[index]) lines.push({ text: own[index].text, kind: "same" });
+    next = origin + 1;
+    written = index + 1;
+  }
+  return lines;
 }
 
 /**
  * Summarises a version's change in a few words.
- * @param {Key} key @param {Key} [before]
+ * @param {Content} key @param {Content} [before]
  */
 export function change(key, before) {
   if (key.deleted) return "deleted";
   if (key.value === undefined) return `binary, ${size(atob(key.value_base64 ?? "").length)}`;
-  if (!before || before.deleted) return shown(key.value.slice(0, 80).replace(/\s+/g, " ")) || "empty";
+  if (!before || before.deleted) return shown(key.value.slice(0, SUMMARY_MAX).replace(/\s+/g, " ")) || "empty";
   if (key.value === before.value) return "the same value";
-  /** @param {Key} one @param {Key} other */
-  const onlyIn = (one, other) =>
-    compare(one, other)
-      .filter((line) => line.isNew)
-      .map((line) =>
-        bare(line.text)
+  if (key.value.replace(/\s/g, "") === before.value?.replace(/\s/g, "")) return "changed only blanks or line ends";
+  const lines = compare(key, before);
+  /** @param {Line["kind"]} wanted */
+  const summary = (wanted) =>
+    lines
+      .filter(({ kind }) => kind === wanted)
+      .slice(0, SUMMARY_MAX)
+      .map(({ text }) =>
+        text
           .trim()
+          .replace(/,$/, "")
           .replace(/^"(.*?)":/, "$1:"),
       )
       .join(", ")
-      .slice(0, 80);
-  const removed = onlyIn(before, key);
-  return onlyIn(key, before) || (removed ? `removed ${removed}` : "changed");
-}
-
-/**
- * A text area turns every line end into `\n`. This gives each unchanged line its former end, and
- * the other lines the value's first.
- * @param {string} edited @param {string} original
- */
-export function withLineEnds(edited, original) {
-  const ends = original.match(LINE_END) ?? [];
-  const typed = edited.split(LINE_END);
-  const found = origins(original.split(LINE_END), typed);
-  /** @param {number} index */
-  const endOf = (index) => ends[found[index] ?? 0] ?? ends[0] ?? "\n";
-  return typed.map((line, index) => (index < typed.length - 1 ? line + endOf(index) : line)).join("");
+      .slice(0, SUMMARY_MAX)
+      .replace(/\s+/g, " ");
+  return shown(summary("added") || (summary("removed") ? `removed ${summary("removed")}` : "changed"));
 }

@@ -2,9 +2,9 @@
 
 import { html } from "../lit/lit-html.js";
 import { commandLine, keyName, quoted, shown } from "../core/format.js";
+import { withLineEnds } from "../core/lines.js";
 import { toBytes } from "../core/place.js";
 import { state } from "../core/state.js";
-import { withLineEnds } from "../core/values.js";
 import { expiryNote, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 import { write } from "./key-writes.js";
 

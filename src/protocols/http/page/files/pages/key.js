@@ -4,11 +4,11 @@ import { html } from "../lit/lit-html.js";
 import { number, shown } from "../core/format.js";
 import { decode, href } from "../core/place.js";
 import { mayWrite } from "../core/rights.js";
-import { LENGTH_MAX, change, compare } from "../core/values.js";
 import { actionButton } from "../ui/action.js";
 import { copyButton } from "../ui/copy.js";
 import { table } from "../ui/table.js";
 import { ago, beside, empty, link } from "../ui/text.js";
+import { versionSummary, versionValue } from "../ui/value.js";
 import { edit, remove, restore } from "./key-actions.js";
 
 /** @param {KeyHistory} history @param {Place} place */
@@ -49,20 +49,12 @@ function unlisted(revision, hasOlder) {
   return empty(`The version of revision ${shown(revision)} isn't here. ${why}`);
 }
 
-/** @param {{text: string, isNew: boolean}} line */
-function line({ text, isNew }) {
-  const [, field, literal, comma] = /^(\s*"[^"]*": )([^{[].*?)(,?)$/.exec(text) ?? [];
-  const content = field ? [field, html`<span class="accent">${literal}</span>`, comma] : text;
-  return isNew ? html`<ins>${content}</ins>` : html`<span>${content}</span>`;
-}
-
 /** @param {Key} key @param {Key} [before] */
 function value(key, before) {
   const text = key.value ?? key.value_base64 ?? "";
-  const cut = text.length > LENGTH_MAX ? `, the first ${number(LENGTH_MAX)} of ${number(text.length)} characters` : "";
-  return html`<pre class="value" tabindex="0">${compare(key, before).map(line)}</pre>
+  return html`${versionValue(key, before)}
     <div class="row">
-      <small class="grow">Revision ${number(key.mod_revision)}${cut}</small
+      <small class="grow">Revision ${number(key.mod_revision)}</small
       >${key.session && link(`#/sessions/${key.session}`, "Its session")}${copyButton("Copy value", text, "link")}
     </div>`;
 }
@@ -90,7 +82,7 @@ function versionList(versions, chosen, replaceable, place) {
     const encoded = { ...place.encoded, revision: index ? String(key.mod_revision) : "" };
     return html`<a href=${href({ ...place, encoded })}
         ><span class="dot ${index ? "open" : "now"}"></span> <strong>${key.deleted ? "" : number(key.version)}</strong>
-        <span class="quiet">${change(key, versions[index + 1])}</span></a
+        <span class="quiet">${versionSummary(key, versions[index + 1])}</span></a
       >${key.author && html`<p><small>${authorInWords(key.author)}</small></p>`}`;
   };
   /** @param {Key} key */
