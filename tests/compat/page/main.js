@@ -38,7 +38,13 @@ import {
   joinersShowOnlyOutsideWordsAndEmoji,
   theHistoryMarksTheLineThatChanged,
 } from "./values.js";
-import { aFailedSaveBringsTheTextBack, aWriteWithALostAnswerCountsAsSaved } from "./writes.js";
+import {
+  aConflictOffersAComparison,
+  aFailedSaveBringsTheTextBack,
+  aRefusalDoesNotEndTheDoubtAboutAnEarlierSave,
+  aWriteWithALostAnswerCountsAsSaved,
+  textTypedDuringASlowSaveStays,
+} from "./writes.js";
 import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
@@ -63,6 +69,8 @@ const TESTS = [
   anEditKeepsTheLineEnds,
   anOpenVersionNeverTurnsIntoAnother,
   aWriteWithALostAnswerCountsAsSaved,
+  textTypedDuringASlowSaveStays,
+  aConflictOffersAComparison,
   aFailedSaveBringsTheTextBack,
   typedTextIsDroppedOnlyAfterAQuestion,
   aReasonNeedsMoreThanSpaces,
@@ -77,6 +85,7 @@ const TESTS = [
   aRefusedWriteNamesTheWrite,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   aRenewalFromBeforeAnOutageIsNotShownAsRecent,
+  aRefusalDoesNotEndTheDoubtAboutAnEarlierSave,
   thePageOutlivesItsMember,
 ];
 

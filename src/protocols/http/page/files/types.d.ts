@@ -84,7 +84,7 @@ type Key = KeyFacts & {
   deleted?: boolean;
   author?: Author | null;
 };
-type KeyHistory = { versions: Key[]; more: boolean };
+type KeyHistory = { versions: Key[]; more: boolean; revision: number };
 type Folder = { prefix?: string; prefix_base64?: string; keys: number; more: boolean; modified_wall_ms: number | null };
 type KeyList = { folders: Folder[]; keys: KeyRow[]; next: string | null; revision: number };
 type Matches = {
@@ -246,12 +246,14 @@ type Action = {
   title: string;
   /** The effect, and any fields. */
   body: unknown;
+  /** Goes below the body, and follows the fields. */
+  review?(fields: Params): unknown;
   verb: string;
   /** Marks an action that can't be undone. */
   final?: boolean;
   command(fields: Params): string;
   /** Reads the state, and returns the body for it. An open dialog calls this after each refresh. */
   follow?(): Promise<unknown>;
-  /** Performs the action, and returns the sentence that reports it. */
+  /** Performs the action, and returns the sentence that reports it. The user may call it again. */
   send(fields: Params): Promise<string>;
 };

@@ -18,6 +18,25 @@ export class Refused extends Error {
   }
 }
 
+/** A write may have happened, or may still happen. */
+export class Unknown extends Error {
+  /**
+   * @param {string} message
+   * @param {() => Promise<string | false | undefined>} [check] Reads the outcome: the report of a
+   *   success, false once the write can't succeed, or nothing while the doubt remains.
+   */
+  constructor(message, check) {
+    super(message);
+    this.check = check;
+  }
+}
+
+/**
+ * Whether a request that failed so has changed nothing. With 499 and 500, the member doesn't know.
+ * @param {unknown} error
+ */
+export const hadNoEffect = (error) => error instanceof Refused && !hasStatus(error, 499, 500);
+
 /** @param {unknown} error @param {number[]} statuses */
 export const hasStatus = (error, ...statuses) => error instanceof Refused && statuses.includes(error.status);
 

@@ -1,11 +1,14 @@
 // Writes a key only if it is as the user saw it, and finds out what became of the write.
 
-import { Refused, ask, hasStatus, read, withQuery } from "../core/api.js";
+import { Refused, Unknown, ask, hadNoEffect, hasStatus, read, withQuery } from "../core/api.js";
 import { keyName } from "../core/format.js";
 import { keyId, toBytes } from "../core/place.js";
 
-/** After a conflict, the page looks for its own write among this many versions. */
+/** The page looks for its own write among this many versions. */
 const VERSIONS_MAX = 20;
+
+const NO_ANSWER =
+  "The outcome is unknown. The change may still have happened, and the page keeps looking for it. It is safe to try again.";
 
 /** @typedef {string | Uint8Array<ArrayBuffer> | undefined} Value A deletion has none. */
 
@@ -16,6 +19,9 @@ const VERSIONS_MAX = 20;
 export const mayExpire = ({ key, key_base64 = "", session }) =>
   !session && (key ?? atob(key_base64)).startsWith("redis/");
 
+/** @param {Partial<Key>} key */
+export const nextVersion = (key) => (key.deleted ? 0 : (key.version ?? 0)) + 1;
+
 /** @param {Key} version @param {Value} value */
 function hasValue(version, value) {
   if (version.deleted || value === undefined) return Boolean(version.deleted) && value === undefined;
@@ -23,25 +29,23 @@ function hasValue(version, value) {
   return String(toBytes(version.value_base64 ?? "")) === String(value);
 }
 
+/** @param {Keyed} key @param {number} limit @returns {Promise<KeyHistory>} */
+export const readVersions = (key, limit) => read(`/v1/kv/${keyId(key)}?history`, { limit });
+
 /**
- * If an answer is lost, the browser or the user repeats the write, which then conflicts with its
- * own first attempt. This returns in that case, and throws in all others.
+ * Finds the version that a write made. Returns false if the write can no longer succeed, and
+ * nothing while the versions don't tell.
  * @param {Partial<Key>} seen @param {Value} value
  */
-async function explainConflict(seen, value) {
-  const conflict = seen.deleted ? "This key already exists" : "The key has changed since you opened this";
-  const unsure = new Refused(412, `${conflict}. Check whether one of its versions is yours.`);
-  /** @type {KeyHistory} */
-  const { versions, more } = await read(`/v1/kv/${keyId(seen)}?history`, { limit: VERSIONS_MAX }).catch(() => {
-    throw unsure;
-  });
+async function findOwn(seen, value) {
+  const { versions, more } = await readVersions(seen, VERSIONS_MAX);
   const newer = versions.filter((version) => version.mod_revision > (seen.mod_revision ?? 0));
   const isComplete = newer.length < versions.length || (seen.deleted && !more && newer.at(-1)?.version === 1);
-  if (!isComplete) throw unsure;
+  if (!isComplete) return;
   // The condition lets a write only create the key, or directly follow the version that was seen.
   const candidates = seen.deleted ? newer.filter(({ version }) => version === 1) : newer.slice(-1);
-  if (!candidates.some((version) => hasValue(version, value)))
-    throw new Refused(412, `${conflict}. Nothing was written.`);
+  const mayStillArrive = seen.deleted ? versions[0]?.deleted : !newer.length;
+  return candidates.find((version) => hasValue(version, value)) ?? (mayStillArrive ? undefined : false);
 }
 
 /**
@@ -58,17 +62,27 @@ function reworded(error, key) {
  * `seen.session`.
  * @param {Partial<Key>} seen The version that the user saw. A new key counts as deleted at the
  *   revision that the page showed.
- * @param {Value} [value]
+ * @param {Value} value
+ * @param {(written: Partial<Key>) => string} done Takes the new version, and returns the report.
+ *   After an unknown outcome, it runs once a read has found that version.
  */
-export async function write(seen, value) {
+export async function write(seen, value, done) {
   const lifetime = { session: seen.session ?? "", keep_expiry: mayExpire(seen) && !seen.deleted ? "true" : "" };
   const path = withQuery(`/v1/kv/${keyId(seen)}`, value === undefined ? {} : lifetime);
   /** @type {Record<string, string>} */
   const condition = seen.deleted ? { "If-None-Match": "*" } : { "If-Match": `"${seen.mod_revision}"` };
+  const check = () => findOwn(seen, value).then((own) => own && done(own));
   try {
-    await ask(value === undefined ? "DELETE" : "PUT", path, value, condition);
+    const { revision } = await ask(value === undefined ? "DELETE" : "PUT", path, value, condition);
+    return done({ ...seen, deleted: false, mod_revision: revision, version: nextVersion(seen) });
   } catch (error) {
+    if (!hadNoEffect(error)) throw new Unknown(NO_ANSWER, check);
     if (!hasStatus(error, 412)) throw reworded(error, seen);
-    await explainConflict(seen, value);
   }
+  // A browser repeats a request whose connection broke, so a write can conflict with itself.
+  const result = await check().catch(() => undefined);
+  if (result) return result;
+  const conflict = seen.deleted ? "This key already exists" : "The key has changed since you opened this";
+  if (result === false) throw new Refused(412, `${conflict}. Nothing was written.`);
+  throw new Unknown(`${conflict}. Check whether one of its versions is yours.`, check);
 }

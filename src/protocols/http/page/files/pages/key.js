@@ -7,9 +7,10 @@ import { mayWrite } from "../core/rights.js";
 import { actionButton } from "../ui/action.js";
 import { copyButton } from "../ui/copy.js";
 import { table } from "../ui/table.js";
-import { ago, beside, empty, link } from "../ui/text.js";
+import { ago, authorInWords, beside, empty, link } from "../ui/text.js";
 import { versionSummary, versionValue } from "../ui/value.js";
-import { edit, remove, restore } from "./key-actions.js";
+import { remove, restore } from "./key-actions.js";
+import { edit } from "./key-editor.js";
 
 /** @param {KeyHistory} history @param {Place} place */
 export function keyPanel({ versions, more }, place) {
@@ -57,17 +58,6 @@ function value(key, before) {
       <small class="grow">Revision ${number(key.mod_revision)}</small
       >${key.session && link(`#/sessions/${key.session}`, "Its session")}${copyButton("Copy value", text, "link")}
     </div>`;
-}
-
-/** @param {Author} author */
-function authorInWords({ cause, user, address, machine_token }) {
-  const who = user ? shown(user) : machine_token ? "the machine token" : "an anonymous client";
-  return {
-    client: `by ${who}${address ? ` from ${address}` : ""}`,
-    session_expiry: "its session expired",
-    key_expiry: "the key expired",
-    cleanup: "by the cluster's cleanup",
-  }[cause];
 }
 
 /**

@@ -11,7 +11,7 @@ import { LIMIT, searchField } from "../ui/filters.js";
 import { icon } from "../ui/icons.js";
 import { table } from "../ui/table.js";
 import { ago, beside, heading, link, pulse } from "../ui/text.js";
-import { create } from "./key-actions.js";
+import { create } from "./key-editor.js";
 import { keyPanel } from "./key.js";
 
 /** @typedef {[KeyList, KeyHistory | undefined]} Data */

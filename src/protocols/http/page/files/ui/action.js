@@ -1,9 +1,9 @@
 // Actions that change the cluster. A dialog shows the effect and the equivalent command first.
 
 import { html, nothing } from "../lit/lit-html.js";
-import { Refused } from "../core/api.js";
 import { obstacle } from "../core/rights.js";
 import { element, now, redraw, reload, state, userId } from "../core/state.js";
+import { Attempts } from "./attempts.js";
 import { command } from "./copy.js";
 import { fieldsOf } from "./dialog.js";
 import { Form } from "./form.js";
@@ -22,7 +22,7 @@ export function actionButton(label, action, kind = "small", { name, immediate } 
     if (immediate)
       action()
         .send({})
-        .then(reload, (error) => confirm(action(), owner, describe(error)));
+        .then(reload, (error) => confirm(action(), owner, error));
     else confirm(action(), owner);
   };
   return html`<button
@@ -50,12 +50,6 @@ export const reasonField = (hint = "goes into the member's log") =>
       maxlength="500"
   /></label>`;
 
-/** @param {unknown} error */
-const describe = (error) =>
-  error instanceof Refused
-    ? error.message
-    : "The member didn't answer. The change may still have happened: check before you try again.";
-
 /** @param {string} result @param {string | undefined} owner */
 function report(result, owner) {
   state.notice = { text: result, wall: now(), owner };
@@ -64,54 +58,77 @@ function report(result, owner) {
   reload();
 }
 
-/** @param {Action} action @param {string | undefined} owner */
-function confirm(action, owner, problem = "") {
+/**
+ * @param {Action} action @param {string | undefined} owner
+ * @param {unknown} [error] The failure of an immediate attempt.
+ */
+function confirm(action, owner, error) {
   /** @type {Params} */
   let fields = {};
-  let isBusy = false;
   let body = action.body;
+  let isBusy = false;
   let isFollowing = false;
-  const follow = async () => {
-    if (!action.follow || isFollowing || isBusy) return;
-    isFollowing = true;
-    // The page's banner reports a failed read, and the next refresh tries again.
-    const fresh = await action.follow().catch(() => body);
-    isFollowing = false;
+  let success = "";
+  const attempts = new Attempts();
+  /** @param {string} result @param {string} typed The form's text at that attempt. */
+  const finish = (result, typed) => {
+    attempts.succeeded();
+    form.saved = typed;
+    if (form.isUnsaved()) success = `${result}. What you typed after that isn't saved.`;
+    else form.close();
+    report(result, owner);
+  };
+  const catchUp = async () => {
+    const found = await attempts.findSuccess();
+    if (found && !isBusy) return finish(found.result, found.typed);
+    const fresh = (await action.follow?.()) ?? body;
     // The user's own change must not look like somebody else's.
     if (!isBusy) body = fresh;
-    dialog.draw();
+  };
+  const follow = async () => {
+    if (isFollowing || isBusy) return;
+    isFollowing = true;
+    // The page's banner reports a failed read, and the next refresh tries again.
+    await catchUp().catch(() => {});
+    isFollowing = false;
+    form.draw();
   };
   /** @param {Event} event */
   const input = (event) => {
     fields = fieldsOf(event);
-    dialog.draw();
+    form.draw();
   };
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
     if (isBusy) return;
-    [isBusy, problem] = [true, ""];
+    isBusy = true;
+    success = "";
+    attempts.began();
     input(event);
+    const typed = form.typed();
     try {
-      const result = await action.send(fields);
-      dialog.close();
-      report(result, owner);
+      finish(await action.send(fields), typed);
     } catch (error) {
-      [isBusy, problem] = [false, describe(error)];
-      dialog.open();
+      attempts.failed(error, typed);
+      form.open();
     }
+    isBusy = false;
+    form.draw();
   };
   const view = () =>
     html`<form @submit=${submit} @input=${input}>
       <h2>${action.title}</h2>
-      ${body} ${command(action.command(fields))} ${failure(problem)}
+      ${body} ${action.review?.(fields)} ${command(action.command(fields))} ${attempts.problems().map(failure)}
+      ${success && html`<p role="status">${success}</p>`}
       <footer class="row">
         <small class="grow">${action.final ? "Nobody can undo this." : ""}</small>
-        <button type="button" autofocus @click=${() => dialog.leave()}>Cancel</button>
+        <button type="button" autofocus @click=${() => form.leave()}>Cancel</button>
         <button class=${action.final ? "danger" : "primary"} aria-disabled=${isBusy}>${action.verb}</button>
       </footer>
     </form>`;
-  const dialog = new Form(action.title, owner, view, follow);
-  dialog.open();
+  const form = new Form(action.title, owner, view, follow);
+  if (error) attempts.failed(error, form.typed());
+  form.open();
   void follow();
 }

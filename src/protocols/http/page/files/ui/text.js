@@ -45,6 +45,17 @@ export const holderLink = (who) =>
 export const whereabouts = ({ host, process }) =>
   [host && `on ${shown(host)}`, process && `process ${process}`].filter(Boolean).join(", ");
 
+/** @param {Author} author */
+export function authorInWords({ cause, user, address, machine_token }) {
+  const who = user ? shown(user) : machine_token ? "the machine token" : "an anonymous client";
+  return {
+    client: `by ${who}${address ? ` from ${address}` : ""}`,
+    session_expiry: "its session expired",
+    key_expiry: "the key expired",
+    cleanup: "by the cluster's cleanup",
+  }[cause];
+}
+
 /** @param {number | null} wall @param {string} text */
 const time = (wall, text) => (wall ? html`<time title=${new Date(wall).toISOString()}>${text}</time>` : "");
 /** @param {number | null} wall */
