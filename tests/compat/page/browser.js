@@ -8,6 +8,7 @@ import { PATIENCE_MS } from "./members.js";
 
 const [, , , executablePath, pictures] = process.argv;
 const DESKTOP = { width: 1360, height: 800 };
+const LAPTOP = { width: 1024, height: 768 };
 const PHONE = { width: 360, height: 780 };
 
 export const browser = await chromium.launch({
@@ -66,8 +67,19 @@ export async function discard() {
   await dialog.waitFor({ state: "detached" });
 }
 
+/** Checks that a small laptop cuts off no cell but a preview. */
+async function auditCells(name) {
+  await page.setViewportSize(LAPTOP);
+  if (pictures) await page.screenshot({ path: `${pictures}/${name}-laptop.png`, caret: "initial" });
+  const cut = await page
+    .locator("td:not(.clip), td .clip")
+    .evaluateAll((cells) => cells.filter((cell) => cell.scrollWidth > cell.clientWidth).map((cell) => cell.innerText));
+  assert.deepEqual(cut, [], `${name} cuts off cells`);
+}
+
 /** Checks WCAG 2.2 AA and the width: in the dark on a phone, and in the light on a desktop. */
 export async function audit(name) {
+  await auditCells(name);
   if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);
   for (const [colorScheme, viewport] of [
     ["dark", PHONE],

@@ -13,6 +13,7 @@ import {
 } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
 import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
+import { sharedHoldersCanBeToldApart, theReleaseDialogNamesEveryNextHolder } from "./holders.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import {
   aDurationKeepsItsSecondUnit,
@@ -62,6 +63,8 @@ const TESTS = [
   aRedisLockShowsItsRemainingTime,
   anOperatorEndsAHungZooKeeperHolder,
   theReleaseDialogFollowsTheQueue,
+  theReleaseDialogNamesEveryNextHolder,
+  sharedHoldersCanBeToldApart,
   aRedisLockKeepsItsExpiry,
   aRestoredKeyReturnsToItsSession,
   theHistoryMarksTheLineThatChanged,

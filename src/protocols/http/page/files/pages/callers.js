@@ -23,12 +23,7 @@ function shares(counts, name) {
   const total = counts.reduce((sum, { requests }) => sum + requests, 0);
   return counts
     .filter(({ requests }, index) => !index || (index === 1 && requests >= total / 10))
-    .map(
-      (count) =>
-        html`<div class="clip" title=${name(count)}>
-          <small>${number((100 * count.requests) / total)}%</small> ${name(count)}
-        </div>`,
-    );
+    .map((count) => html`<div><small>${number((100 * count.requests) / total)}%</small> ${name(count)}</div>`);
 }
 
 /** @param {string} head @param {"refusals" | "watches" | "sessions"} field @returns {Column<Caller>} */
@@ -63,6 +58,7 @@ export function view(top, { params }) {
     ),
     table({
       label: "Callers",
+      kind: "two-lines callers",
       rows: top.callers,
       key: ({ identity, user, address }) => `${identity} ${address} ${user}`,
       empty: "No client has called in the last minute.",
@@ -71,7 +67,7 @@ export function view(top, { params }) {
           head: "Caller",
           kind: "top wrap",
           cell: ({ identity, user, address }) =>
-            html`<div class="clip">${user ? html`<b>${shown(user)}</b>` : NAMELESS[identity]}</div>
+            html`<div>${user ? html`<b>${shown(user)}</b>` : NAMELESS[identity]}</div>
               <small>${address}</small>`,
         },
         {
@@ -81,6 +77,7 @@ export function view(top, { params }) {
         },
         {
           head: "Prefixes",
+          kind: "prefixes",
           cell: ({ prefixes }) => shares(prefixes, (count) => `${shown(count.prefix, count.prefix_base64)}*`),
         },
         { head: "Requests", kind: "figure top-end", width: 92, cell: ({ requests }) => number(requests) },

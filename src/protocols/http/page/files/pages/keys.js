@@ -140,7 +140,7 @@ function entries({ folders, keys }, place) {
     empty: seesAllKeys() ? "There is no key here." : "There is no key here that you may see.",
     columns: [
       { head: "Name", kind: "top", width: "34%", cell: (row) => html`<a href=${row.href}>${row.name}</a>` },
-      { head: "Value", kind: "below", cell: (row) => row.value },
+      { head: "Value", kind: "below clip", cell: (row) => row.value },
       {
         head: "Changed",
         kind: "figure quiet top-end",

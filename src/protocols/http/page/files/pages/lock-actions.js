@@ -2,14 +2,16 @@
 
 import { html } from "../lit/lit-html.js";
 import { ask, read, withQuery } from "../core/api.js";
-import { age, commandLine, lockName, program, programOnHost } from "../core/format.js";
+import { age, commandLine, lockName, number, program, programOnHost } from "../core/format.js";
 import { lockId } from "../core/place.js";
 import { reasonField } from "../ui/action.js";
-import { holder, renewal } from "../ui/text.js";
+import { holderProcess, renewal } from "../ui/text.js";
 
 const REASON_HINT = "goes into the history and the audit trail";
 /** The lock's page lists at most this many claims, so a dialog finds its own among them. */
 const CLAIMS_MAX = 1000;
+/** A dialog names this many of the next holders. */
+const NAMED_MAX = 10;
 
 /** @param {Named} lock @param {Claim} claim @param {string} [reason] */
 const claimPath = (lock, { token }, reason) => withQuery(`/v1/locks/${lockId(lock)}`, { token, reason });
@@ -21,13 +23,34 @@ function command(lock, claim, reason) {
   return commandLine("lock release", [lock.name], ["--token", String(claim.token), "--force", ...why]);
 }
 
-/** @param {string} role @param {Who | undefined} who @param {string} detail */
-const party = (role, who, detail) =>
-  html`<dt>${role}</dt>
-    <dd>
-      <strong>${who ? holder(who) : "Nobody"}</strong>
-      <p><small>${detail}</small></p>
-    </dd>`;
+/**
+ * The token tells apart the claims of one process, and those of clients that name none.
+ * @param {Claim} claim @param {string} detail
+ */
+const party = (claim, detail) =>
+  html`<dd>
+    <strong>${holderProcess(claim)}</strong>
+    <p><small>Token ${claim.token}. ${detail}</small></p>
+  </dd>`;
+
+/**
+ * The waiters that get the lock when this claim ends. The rule is that of the cluster's queues.
+ * @param {LockStory} lock @param {Claim} claim
+ */
+function successors({ holders, waiters, owning, permits }, claim) {
+  const queue = waiters.filter(({ token }) => token !== claim.token);
+  const staying = queue.length < waiters.length ? owning : owning - 1;
+  const mode = (staying ? holders[0] : queue[0])?.mode;
+  const places = mode === "shared" ? Infinity : mode === "semaphore" ? (permits ?? 1) : 1;
+  const end = queue.findIndex((waiter, index) => waiter.mode !== mode || staying + index >= places);
+  return end < 0 ? queue : queue.slice(0, end);
+}
+
+/** @param {Claim[]} next */
+const gainers = (next) =>
+  html`<dt>${next.length > 1 ? `${number(next.length)} get it` : "Gets it"}</dt>
+    ${next.slice(0, NAMED_MAX).map((claim) => party(claim, `It has waited for ${age(claim.claimed_wall_ms)}.`))}
+    ${next.length > NAMED_MAX ? html`<dd>and the next ${number(next.length - NAMED_MAX)} in the queue</dd>` : ""}`;
 
 /** @param {Named} lock */
 async function presentHolder(lock) {
@@ -62,16 +85,25 @@ function ended({ holders, waiters, owning, waiting }, claim) {
 /** @param {LockStory} lock @param {Holder} claim */
 function effectOfRelease(lock, claim) {
   const { lease } = lock.holders.find(({ token }) => token === claim.token) ?? claim;
-  const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
+  const next = successors(lock, claim);
   const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
   return html`<dl>
-    ${party("Loses it", claim, "If it still runs, it may go on writing. Only storage that checks tokens refuses it.")}
+    <dt>Loses it</dt>
+    ${party(claim, "If it still runs, it may go on writing. Only storage that checks tokens refuses it.")}
     ${
       lease &&
       html`<dt>Its lease</dt>
         <dd>${renewal(lease, claim.claimed_wall_ms)}</dd>`
     }
-    ${party("Gets it", next, next ? `It has waited for ${age(next.claimed_wall_ms)}.` : otherwise)}
+    ${
+      next.length
+        ? gainers(next)
+        : html`<dt>Gets it</dt>
+            <dd>
+              <strong>Nobody</strong>
+              <p><small>${otherwise}</small></p>
+            </dd>`
+    }
   </dl>`;
 }
 
@@ -80,7 +112,11 @@ function effectOfRemoval(lock, claim) {
   const detail = lock.holders.some(({ token }) => token === claim.token)
     ? "It has got the lock meanwhile, and loses it."
     : `It has waited for ${age(claim.claimed_wall_ms)}, and gets an error. If the lock has passed to it by then, it loses the lock.`;
-  return html`<dl>${party("Leaves", claim, detail)}</dl>`;
+  const next = successors(lock, claim);
+  return html`<dl>
+    <dt>Leaves</dt>
+    ${party(claim, detail)} ${next.length ? gainers(next) : ""}
+  </dl>`;
 }
 
 /** @param {LockStory} lock @param {Holder} claim @returns {Action} */

@@ -27,7 +27,7 @@ export function lockKeys({ keys, key_count }, more) {
       kind: "top",
       cell: (key) => html`<a href="#/keys/${keyId(key)}" title=${keyName(key)}>${path(keyName(key))}</a>`,
     },
-    { head: "Value", kind: "quiet wide-only", width: areNodes ? "12%" : "36%", cell: (key) => shown(key.note) },
+    { head: "Value", kind: "quiet wide-only clip", width: areNodes ? "12%" : "36%", cell: (key) => shown(key.note) },
     { head: "Age", kind: "figure top-end", width: 80, cell: (key) => since(key.since_wall_ms) },
     {
       head: "Expires in",

@@ -116,6 +116,9 @@ function facts({ owning, usual_hold_ms }, claim) {
   ];
 }
 
+/** @param {Claim} claim */
+const note = ({ note }) => note && beside(`“${shown(note)}”`);
+
 /** @param {LockStory} lock @param {number} rows */
 const holders = (lock, rows) =>
   table({
@@ -123,11 +126,18 @@ const holders = (lock, rows) =>
     rows: lock.holders.slice(0, rows),
     key: (claim) => claim.token,
     columns: [
-      { head: "Holder", kind: "top", cell: holderLink },
+      {
+        head: "Holder",
+        kind: "top",
+        cell: (claim) => [holderLink(claim), beside(`token ${claim.token}`), note(claim)],
+      },
       { head: "Held for", kind: "figure top-end", width: 100, cell: (claim) => since(claim.granted_wall_ms) },
-      { head: "Token", kind: "figure below-end", width: 190, cell: (claim) => number(claim.token) },
-      { head: "Lease", kind: "below", cell: (claim) => claim.lease && renewal(claim.lease, claim.claimed_wall_ms) },
-      { head: "Note", kind: "quiet", cell: (claim) => shown(claim.note ?? "binary") },
+      {
+        head: "Lease",
+        kind: "below",
+        width: 220,
+        cell: (claim) => claim.lease && renewal(claim.lease, claim.claimed_wall_ms),
+      },
       {
         head: "",
         kind: "figure",
@@ -150,8 +160,7 @@ const queue = (lock, rows) =>
       { head: "Place", kind: "quiet", width: rows > ROWS ? 44 : 20, cell: (_, index) => index + 1 },
       {
         head: "Waiter",
-        cell: (claim) =>
-          html`${holderLink(claim)}${claim.mode === "shared" ? beside("shared") : ""}${claim.note && beside(`“${shown(claim.note)}”`)}`,
+        cell: (claim) => html`${holderLink(claim)}${claim.mode === "shared" ? beside("shared") : ""}${note(claim)}`,
       },
       {
         head: "Waiting for",
@@ -201,10 +210,10 @@ const history = (holds) =>
       {
         head: "Time",
         kind: "quiet below-end",
-        width: holds.some((hold) => clock(hold.from_wall_ms).includes(" ")) ? 260 : 160,
+        width: 160,
         cell: (hold) => [moment(hold.from_wall_ms, true), " to ", hold.ended ? moment(hold.to_wall_ms, true) : "now"],
       },
-      { head: "Token", kind: "quiet", width: 190, cell: (hold) => hold.token },
+      { head: "Token", kind: "quiet", width: 150, cell: (hold) => hold.token },
       {
         head: "Holder",
         kind: "wrap top",

@@ -48,7 +48,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
         ...lockColumns(overview, q),
         {
           head: "Note",
-          kind: "quiet wide-only",
+          kind: "quiet wide-only clip",
           width: "17%",
           cell: (lock) => marked(shown(lock.holder.note ?? "binary"), q),
         },

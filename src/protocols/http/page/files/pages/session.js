@@ -18,7 +18,7 @@ import { actionButton, reasonField } from "../ui/action.js";
 import { copyButton } from "../ui/copy.js";
 import { LIMIT, pager } from "../ui/filters.js";
 import { table } from "../ui/table.js";
-import { empty, fact, heading, path, renewal, section, since, whereabouts } from "../ui/text.js";
+import { beside, empty, fact, heading, holderProcess, path, renewal, section, since, whereabouts } from "../ui/text.js";
 import { lockColumns } from "./locks.js";
 
 /** @typedef {[SessionList, LockList, {bound: Keyed[], keys: number} | undefined]} Data */
@@ -92,7 +92,8 @@ const close = (session) =>
 /** @param {Who} session @param {string} loss @returns {Action} */
 export const closeSession = (session, loss) => ({
   title: `Close the session of ${programOnHost(session)}?`,
-  body: html`<p>${loss} The program finds out when it next reaches the cluster, and may go on working until then.</p>
+  body: html`<p><strong>${holderProcess(session)}</strong>${beside(`session ${session.session}`)}</p>
+    <p>${loss} The program finds out when it next reaches the cluster, and may go on working until then.</p>
     ${reasonField("goes into the history and the member's log")}`,
   verb: "Close session",
   final: true,
