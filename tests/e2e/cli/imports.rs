@@ -73,11 +73,32 @@ async fn keys_leases_and_locks_move_in_while_they_are_used() {
     // Kill the import, then start another that finishes with `--switch`.
     import.kill().await.unwrap();
     there.text(&["kv", "delete", "many/2"]).await;
-    let ended = here.objects(&["import", "etcd", "--from", &from, "--switch"]).await;
+    let ended = here.objects(&["import", "etcd", "--from", &from, "--switch", "--allow-held"]).await;
     assert_eq!(ended.last().unwrap()["event"], "switched");
     assert_eq!(keys(&there).await, keys(&here).await);
     assert_eq!(here.fails(1, &["import", "etcd", "--from", &from]).await["error"], "NOT_EMPTY");
     waiting.abort();
+}
+
+#[tokio::test]
+async fn a_switch_waits_until_the_holder_of_a_lock_has_stopped() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    let mut leases = LeaseClient::connect(old.endpoints().remove(0)).await.unwrap();
+    leases.lease_grant(LeaseGrantRequest { id: 0x1f, ttl: 3600 }).await.unwrap();
+    let claim = PutRequest { key: "report/1f".into(), lease: 0x1f, ..PutRequest::default() };
+    KvClient::connect(old.endpoints().remove(0)).await.unwrap().put(claim).await.unwrap();
+    let (here, from) = (Cli::of(&new), old.endpoints().join(","));
+    let switch = |wait| ["import", "etcd", "--from", &from, "--switch", "--wait", wait];
+
+    let refusal = here.fails(1, &switch("0s")).await;
+    assert_eq!(refusal["error"], "STILL_HELD");
+    assert!(refusal.to_string().contains("report/1f (lease 1f)"), "{refusal}");
+
+    let (mut import, mut lines) = here.start(&switch("9m"));
+    while next(&mut lines).await["event"] != "waiting" {}
+    leases.lease_revoke(ringfence_etcd::proto::etcdserverpb::LeaseRevokeRequest { id: 0x1f }).await.unwrap();
+    assert!(within("the switch", import.wait()).await.unwrap().success());
+    assert_eq!(keys(&here).await, BTreeMap::new());
 }
 
 #[tokio::test]
@@ -159,7 +180,7 @@ async fn watches_from_before_an_import_are_cancelled_as_compacted() {
     for number in 0..50 {
         seen = etcd.put("a", &number.to_string()).await.unwrap();
     }
-    here.objects(&["import", "etcd", "--from", &from, "--switch"]).await;
+    here.objects(&["import", "etcd", "--from", &from, "--switch", "--allow-held"]).await;
     let moved = Etcd::new(&new.endpoints());
     for revision in [1, seen, seen + 1] {
         let mut answers = moved.watch(revision).await.unwrap();
@@ -178,7 +199,7 @@ async fn watches_from_before_an_import_are_cancelled_as_compacted() {
     assert!(token > held.token.max(seen), "a resource that has seen the old token takes the new one");
     // A second import finds the revision already high enough, and doesn't raise it again.
     let before = moved.put("b", "").await.unwrap();
-    here.objects(&["import", "etcd", "--from", &from, "--switch", "--replace"]).await;
+    here.objects(&["import", "etcd", "--from", &from, "--switch", "--replace", "--allow-held"]).await;
     assert!(moved.put("b", "").await.unwrap() < before + 1000);
     drop((lease, there));
 }

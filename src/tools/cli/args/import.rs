@@ -21,7 +21,7 @@ Examples:
   ringfence import etcd --from https://etcd1:2379 --from-cacert ca.pem --from-user root
 
 You can interrupt an import and repeat it: it compares all keys, and copies the missing ones. With --switch it takes over from a
-running import. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
+running import. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd or hold its locks, it refuses to end.
 It ends by comparing both sides, and fails with INCOMPLETE if the cluster refuses any key.
 
 Keys keep their order by creation. Their versions begin again at 1; `ringfenced restore` of a snapshot keeps those too.
@@ -64,12 +64,20 @@ pub struct EtcdArgs {
     /// Fails if the cluster has one of their names with other rights.
     #[arg(long)]
     pub users: bool,
-    /// End the import once all keys are copied. Refused while programs still write to etcd.
+    /// End the import once all keys are copied. Refused while programs still write to etcd, or
+    /// renew the leases of its keys.
     #[arg(long)]
     pub switch: bool,
     /// Switch even if some keys couldn't be copied.
     #[arg(long, requires = "switch")]
     pub allow_incomplete: bool,
+    /// Switch even while clients renew leases in etcd. If such a client doesn't move here within
+    /// its TTL, its lock can get a second owner.
+    #[arg(long, requires = "switch")]
+    pub allow_held: bool,
+    /// How long --switch waits until no lease has been renewed for half of its TTL.
+    #[arg(long, value_name = "DURATION", default_value = "45s", value_parser = super::duration)]
+    pub wait: std::time::Duration,
     /// Replace the cluster's keys with the keys from etcd.
     #[arg(long)]
     pub replace: bool,

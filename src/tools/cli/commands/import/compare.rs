@@ -121,6 +121,7 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
                 if original.version > 1 {
                     writer.report.left_out(VERSIONS)?;
                 }
+                done.leased.add(&original);
                 by_creation.add(&original, copy.as_ref());
                 if copy.is_some_and(|copy| (copy.value, copy.lease) != (original.value.clone(), original.lease)) {
                     writer.put(original, false).await?;

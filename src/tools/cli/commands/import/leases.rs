@@ -9,7 +9,7 @@ use futures::StreamExt;
 use futures::stream;
 use ringfence_etcd_proto::IMPORTING;
 use ringfence_etcd_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
@@ -22,7 +22,7 @@ use super::server::Member;
 /// is two seconds.
 const POLL_PERIOD: Duration = Duration::from_millis(600);
 /// Number of leases that are looked up concurrently.
-const ASKED_AT_ONCE: usize = 64;
+pub const ASKED_AT_ONCE: usize = 64;
 
 /// The leases that are copied from etcd to the cluster. The import never revokes a copied lease,
 /// because another import that has taken over may still need that lease. A copy that is no longer
@@ -74,8 +74,7 @@ impl<'a> Leases<'a> {
     }
 
     async fn copy(&self, id: i64) -> Result<Binding, ImportError> {
-        let asked = LeaseTimeToLiveRequest { id, keys: false };
-        let ttl = self.etcd.ask(async || self.etcd.lease().lease_time_to_live(asked).await).await?.granted_ttl;
+        let ttl = lifetime(self.etcd, id).await?.granted_ttl;
         if ttl <= 0 {
             return Ok(Binding::Ended);
         }
@@ -145,4 +144,9 @@ impl<'a> Leases<'a> {
         }
         Ok(())
     }
+}
+
+/// Asks for a lease's TTL and remaining time. The TTL is 0 if the lease has ended.
+pub async fn lifetime(etcd: &Member, id: i64) -> Result<LeaseTimeToLiveResponse, ImportError> {
+    etcd.ask(async || etcd.lease().lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }).await).await
 }

@@ -9,7 +9,8 @@
 //! 2. It raises the cluster's revision above etcd's revision (`revisions`).
 //! 3. It compares all keys (`compare`), and writes the differences (`writer`).
 //! 4. It copies each later change (`follow`).
-//! 5. To switch, it compares all keys until both sides are equal.
+//! 5. To switch, it compares all keys until both sides are equal, and waits until no client renews
+//!    their leases in etcd (`held`).
 //!
 //! Meanwhile the import renews the copied leases (`leases`). After a failure, it compares all keys
 //! again.
@@ -19,6 +20,7 @@ mod attempts;
 mod compare;
 mod error;
 mod follow;
+mod held;
 mod leases;
 mod mark;
 mod order;
@@ -30,6 +32,7 @@ mod zookeeper;
 
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use ringfence_client::Client;
 use ringfence_client::environment::endpoints::Endpoints;
@@ -117,7 +120,7 @@ impl Import {
             if !self.args.switch {
                 return follow(&etcd, &self.scope, compared.revision + 1, &mut writer, Until::Stopped).await.map(drop);
             }
-            let last = self.settle(&etcd, compared, &mut writer).await?;
+            let last = self.await_holders(&etcd, compared, &mut writer).await?;
             self.refuse_incomplete(&last)?;
             // Renew all leases, so that clients have a full TTL to move to the cluster.
             leases.renew(true).await?;
@@ -127,6 +130,33 @@ impl Import {
             biased;
             done = copied => done,
             error = leases.keep() => Err(error),
+        }
+    }
+
+    /// Returns a comparison that has found both sides equal, once no client renews a key's lease.
+    async fn await_holders(
+        &self,
+        etcd: &Member,
+        mut last: Compared,
+        writer: &mut Writer<'_>,
+    ) -> Result<Compared, ImportError> {
+        let began = Instant::now();
+        let mut has_waited = false;
+        loop {
+            last = self.settle(etcd, last, writer).await?;
+            if self.args.allow_held {
+                return Ok(last);
+            }
+            let Some(held) = last.leased.held(etcd).await? else { return Ok(last) };
+            let why = format!("etcd's clients may still renew {held}");
+            if began.elapsed() >= self.args.wait {
+                let step = "stop these clients, and run the command again after half of their leases' TTL; with \
+                            --allow-held their locks can have a second owner here";
+                return Err(Failure::new(exit::REFUSED, "STILL_HELD", why).next(step).into());
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                self.report.waits(&why)?;
+            }
         }
     }
 

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::error::ImportError;
+use super::held::LeasedKeys;
 use super::server::Member;
 use crate::output::failure::Failure;
 use crate::output::{Object, Output, escape};
 
 /// The result of a comparison.
-#[derive(Default, Clone, Copy)]
+#[derive(Default)]
 pub struct Compared {
     /// etcd's revision before the first key was read. Changes after this revision may be missing
     /// from the copy.
@@ -23,6 +24,7 @@ pub struct Compared {
     pub refused: u64,
     /// Whether etcd has created keys during the comparison.
     pub has_newer: bool,
+    pub leased: LeasedKeys,
 }
 
 impl Compared {
@@ -196,6 +198,13 @@ impl Report {
         self.clear_progress();
         let object = || Object::new().field("event", "again").field("reason", why);
         self.output.either(object, || format!("{}; comparing all {} again", escape(why.as_bytes()), self.items))
+    }
+
+    /// Says why a switch waits.
+    pub fn waits(&self, why: &str) -> Result<(), Failure> {
+        self.clear_progress();
+        let object = || Object::new().field("event", "waiting").field("reason", why);
+        self.output.either(object, || format!("{why}; waiting for their clients to stop"))
     }
 
     pub fn ends(&self, event: &str, words: &str) -> Result<(), Failure> {

@@ -199,8 +199,7 @@ impl Import<'_> {
                 return Err(Failure::new(exit::REFUSED, "STILL_HELD", why).next(step).into());
             }
             if !std::mem::replace(&mut has_waited, true) {
-                let object = || Object::new().field("event", "waiting").field("reason", why.as_str());
-                self.output.either(object, || format!("{why}; waiting for their sessions to end"))?;
+                self.report.waits(&why)?;
             }
         }
         if counts.refused > 0 && !self.args.allow_incomplete {
