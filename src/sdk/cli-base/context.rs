@@ -214,6 +214,9 @@ impl Context {
     /// If the request got no answer, the cause comes from the cluster's status. If no member
     /// answers the status request either, the message lists the endpoints.
     pub async fn explain(&self, mut failure: Failure) -> Failure {
+        if failure.is_foreign {
+            return failure;
+        }
         if matches!(failure.reason.as_str(), "FORBIDDEN" | "UNIDENTIFIED") {
             let mut failure = self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
             if failure.reason == "FORBIDDEN" && !self.enclosing.is_empty() {

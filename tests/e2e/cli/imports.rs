@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use ringfence_etcd::proto::etcdserverpb::{
-    AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest, PutRequest, RangeRequest,
-    auth_client::AuthClient, kv_client::KvClient,
+    AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest, LeaseGrantRequest,
+    PutRequest, RangeRequest, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient,
 };
 use ringfence_harness::{
     TestCluster,
@@ -17,7 +17,7 @@ use ringfence_harness::{
 use serde_json::Value;
 use tonic::transport::Channel;
 
-use crate::common::{with_header, write_file};
+use crate::common::{roles_on, with_header, write_file};
 
 /// All keys with their values and sessions.
 async fn keys(cli: &Cli) -> BTreeMap<String, (Value, Value)> {
@@ -116,6 +116,30 @@ async fn one_import_takes_over_from_another() {
     assert_eq!(next(&mut lines).await["event"], "replaced");
     assert!(within("the first import to end", first.wait()).await.unwrap().success());
     assert_eq!(keys(&here).await.into_keys().collect::<Vec<_>>(), ["app/a"]);
+}
+
+#[tokio::test]
+async fn a_team_imports_its_prefix_with_only_its_own_rights_and_leases() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    let mut leases = LeaseClient::connect(old.endpoints().remove(0)).await.unwrap();
+    let mut kv = KvClient::connect(old.endpoints().remove(0)).await.unwrap();
+    for (key, lease) in [("app/alive", 7), ("other/alive", 8)] {
+        leases.lease_grant(LeaseGrantRequest { id: lease, ttl: 600 }).await.unwrap();
+        kv.put(PutRequest { key: key.into(), lease, ..PutRequest::default() }).await.unwrap();
+    }
+    roles_on(&old, &[("app", &["--read", "app/*", "--write", "app/*"])]).await;
+    let (from, password) = (old.endpoints().join(","), write_file(new.directory(), "password", "secret"));
+    let import = |prefix| {
+        ["import", "etcd", "--from", &from, "--switch", "--from-user=app", "--from-password-file", &password, prefix]
+    };
+    let here = Cli::of(&new).at_home(new.directory());
+    let events = here.objects(&import("--prefix=app/")).await;
+    let copied = events.iter().find(|event| event["event"] == "copied").unwrap();
+    assert_eq!((&copied["keys"], &copied["leases"]), (&1.into(), &1.into()));
+
+    let refusal = here.fails(1, &import("--prefix=other/")).await;
+    assert!(refusal["message"].as_str().unwrap().starts_with("etcd says: "), "{refusal}");
+    assert!(refusal["next"].as_str().unwrap().contains("--from-user"), "{refusal}");
 }
 
 #[tokio::test]

@@ -16,6 +16,8 @@ pub struct Failure {
     pub next: String,
     /// The name of the cluster's limit that the request has exceeded, if that is the failure.
     pub limit: Option<Box<str>>,
+    /// Whether another system has refused, so that the login at the cluster explains nothing.
+    pub is_foreign: bool,
 }
 
 impl Failure {
@@ -28,6 +30,7 @@ impl Failure {
             message: message.into(),
             next: usual_step(code).to_owned(),
             limit: None,
+            is_foreign: false,
         }
     }
 

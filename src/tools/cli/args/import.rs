@@ -57,7 +57,7 @@ pub struct EtcdArgs {
     /// The etcd members to copy from, in the format of --endpoints.
     #[arg(long, value_name = "LIST", value_parser = members)]
     pub from: Endpoints,
-    /// Copy only the keys with this prefix.
+    /// Copy only the keys with this prefix, and their leases.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
     /// Also copy users and roles, without passwords: set those with `ringfence user password`.

@@ -46,22 +46,19 @@ impl ImportError {
         if text.contains("required revision has been compacted") {
             return Self::Transient(format!("{side} has compacted the history that was needed next"));
         }
-        if text.contains("user name is empty") {
-            let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", format!("{side} requires a login"));
-            let step = match side {
-                "etcd" => "name a user that may read all keys: --from-user root",
-                _ => "log in as an admin: `ringfence login NAME`",
+        let denied = |reason, why: String| {
+            let is_foreign = side == "etcd";
+            let step = match is_foreign {
+                true => "name a --from-user that may read all keys below --prefix; the role root may read everything",
+                false => "log in as an admin: `ringfence login NAME`",
             };
-            return Self::Fatal(failure.next(step));
+            Self::Fatal(Failure { is_foreign, ..Failure::new(exit::REFUSED, reason, why).next(step) })
+        };
+        if text.contains("user name is empty") {
+            return denied("UNIDENTIFIED", format!("{side} requires a login"));
         }
         match status.code() {
-            Code::PermissionDenied => {
-                let failure = Failure::new(exit::REFUSED, "FORBIDDEN", said());
-                Self::Fatal(
-                    failure
-                        .next("log in as a user that may do that; in etcd, users with the role root may do everything"),
-                )
-            }
+            Code::PermissionDenied => denied("FORBIDDEN", said()),
             // Both errors are temporary: a lease expired before a key was bound to it, or etcd's
             // token expired.
             Code::NotFound | Code::Unauthenticated => Self::Transient(said()),

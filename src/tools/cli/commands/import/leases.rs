@@ -30,6 +30,8 @@ pub const ASKED_AT_ONCE: usize = 64;
 pub struct Leases<'a> {
     etcd: &'a Member,
     cluster: &'a Member,
+    /// Otherwise only the leases of copied keys are copied. The others may be other teams'.
+    copies_all: bool,
     known: RefCell<BTreeMap<i64, LeaseState>>,
 }
 
@@ -51,8 +53,8 @@ enum LeaseState {
 }
 
 impl<'a> Leases<'a> {
-    pub fn new(etcd: &'a Member, cluster: &'a Member) -> Self {
-        Self { etcd, cluster, known: RefCell::default() }
+    pub fn new(etcd: &'a Member, cluster: &'a Member, copies_all: bool) -> Self {
+        Self { etcd, cluster, copies_all, known: RefCell::default() }
     }
 
     /// The number of copied leases.
@@ -109,8 +111,37 @@ impl<'a> Leases<'a> {
         }
     }
 
-    /// Copies all of etcd's current leases, and renews those that are due.
+    /// Follows etcd's leases, and renews the copies that are due.
     pub async fn poll(&self) -> Result<(), ImportError> {
+        if self.copies_all {
+            self.copy_all().await?;
+        } else {
+            self.forget_ended().await?;
+        }
+        self.renew(false).await
+    }
+
+    /// Forgets the leases that are due, and have ended in etcd.
+    async fn forget_ended(&self) -> Result<(), ImportError> {
+        let asked =
+            stream::iter(self.due(Some(Instant::now()))).map(|id| async move { (id, lifetime(self.etcd, id).await) });
+        let mut lifetimes = asked.buffer_unordered(ASKED_AT_ONCE);
+        while let Some((id, lease)) = lifetimes.next().await {
+            if lease?.granted_ttl <= 0 {
+                self.known.borrow_mut().remove(&id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the copied leases whose renewal is due by this time; all of them without a time.
+    fn due(&self, by: Option<Instant>) -> Vec<i64> {
+        let is_due =
+            |known: &LeaseState| matches!(known, LeaseState::Copied { due, .. } if by.is_none_or(|by| *due <= by));
+        self.known.borrow().iter().filter(|(_, known)| is_due(known)).map(|(id, _)| *id).collect()
+    }
+
+    async fn copy_all(&self) -> Result<(), ImportError> {
         let living = self.etcd.ask(async || self.etcd.lease().lease_leases(LeaseLeasesRequest {}).await).await?.leases;
         let living: BTreeSet<i64> = living.into_iter().map(|lease| lease.id).collect();
         self.known.borrow_mut().retain(|id, _| living.contains(id));
@@ -119,15 +150,14 @@ impl<'a> Leases<'a> {
             // A refused lease is reported later, with the keys that are bound to it.
             done?;
         }
-        self.renew(false).await
+        Ok(())
     }
 
     /// Renews the copied leases that are due for renewal. If `all` is true, renews every copied
     /// lease.
     pub async fn renew(&self, all: bool) -> Result<(), ImportError> {
         let now = Instant::now();
-        let is_due = |known: &LeaseState| matches!(known, LeaseState::Copied { due, .. } if all || *due <= now);
-        let due: Vec<i64> = self.known.borrow().iter().filter(|(_, known)| is_due(known)).map(|(id, _)| *id).collect();
+        let due = self.due((!all).then_some(now));
         if due.is_empty() {
             return Ok(());
         }

@@ -111,7 +111,7 @@ impl Import {
             None => *mark.insert(self.begin(&etcd, &cluster).await?),
         };
         revisions::advance(&self.client, &etcd, &cluster, &self.report).await?;
-        let leases = Leases::new(&etcd, &cluster);
+        let leases = Leases::new(&etcd, &cluster, self.args.prefix.is_empty());
         leases.poll().await?;
         let mut writer = Writer::new(&cluster, mark, &leases, &self.report);
         let copied = async {

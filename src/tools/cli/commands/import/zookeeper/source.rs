@@ -116,7 +116,8 @@ fn failed(code: i32) -> ImportError {
     const LOGIN_REQUIRED: i32 = -124;
     if code == LOGIN_REQUIRED {
         let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", "ZooKeeper requires a login");
-        return failure.next("give --from-user or --from-cert; the import can't log in with SASL").into();
+        let step = "give --from-user or --from-cert; the import can't log in with SASL";
+        return Failure { is_foreign: true, ..failure.next(step) }.into();
     }
     ImportError::Transient(format!("ZooKeeper says: {} ({code})", code::describe(code)))
 }
