@@ -143,6 +143,20 @@ async fn a_team_imports_its_prefix_with_only_its_own_rights_and_leases() {
 }
 
 #[tokio::test]
+async fn an_import_logs_in_by_the_variables_of_a_job() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    Cli::of(&old).text(&["kv", "put", "a", "1"]).await;
+    let admin = roles_on(&new, &[]).await;
+    let home = tempfile::tempdir().unwrap();
+    let from = old.endpoints().join(",");
+    let mut job = Cli::of(&new).at_home(home.path()).command(&["import", "etcd", "--from", &from, "--switch"]);
+    job.env("RINGFENCE_USER", "alice").env("RINGFENCE_PASSWORD_FILE", write_file(home.path(), "password", "secret"));
+    let done = within("the import", job.output()).await.unwrap();
+    assert!(done.status.success(), "{done:?}");
+    assert_eq!(admin.text(&["kv", "get", "a", "--raw"]).await, "1");
+}
+
+#[tokio::test]
 async fn an_import_reports_what_it_cannot_import() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     let (there, here) = (Cli::of(&old), Cli::of(&new));

@@ -136,6 +136,17 @@ impl Access {
         Ok(self.client.call(self.client.read("log in").with_password(), request).await?.body.token)
     }
 
+    /// Returns the `authorization` header that the cluster has just accepted from this client, for
+    /// calls through another protocol.
+    ///
+    /// # Errors
+    /// Refusal `UNIDENTIFIED`.
+    #[doc(hidden)]
+    pub async fn authorization(&self) -> Result<Option<String>> {
+        self.who_am_i().await?;
+        Ok(self.client.dispatcher().authorization())
+    }
+
     /// Returns this client's identity and roles.
     ///
     /// # Errors

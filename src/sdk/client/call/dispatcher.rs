@@ -97,6 +97,11 @@ impl Dispatcher {
         })
     }
 
+    /// The `authorization` header that the next call would have.
+    pub(crate) fn authorization(&self) -> Option<String> {
+        self.dialer.credentials()?.authorization()?.to_str().ok().map(str::to_owned)
+    }
+
     /// Picks the next member that isn't in `tried`, or returns `None` if all were tried. A member
     /// whose name is still being looked up comes last.
     pub(crate) fn pick(&self, toward: Toward, tried: &[Address]) -> Option<Address> {

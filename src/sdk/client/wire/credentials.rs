@@ -94,7 +94,7 @@ impl Credentials {
 
     /// Returns the current value of the `authorization` header. If the token file can't be read,
     /// the previous value stays.
-    pub(super) fn authorization(&self) -> Option<Authorization> {
+    pub(crate) fn authorization(&self) -> Option<Authorization> {
         let mut current = self.current.lock();
         if let Some(file) = &self.file
             && current.read_at.is_none_or(|read_at| read_at.elapsed() >= REREAD_PAUSE)

@@ -54,7 +54,6 @@ use crate::context::{Context, Done};
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, escape};
-use crate::tokens;
 
 /// How often a switch copies etcd's last changes, before it gives up.
 const ROUNDS_MAX: usize = 3;
@@ -253,8 +252,7 @@ fn etcd(args: &EtcdArgs) -> Result<Server, Failure> {
 fn cluster(context: &Context) -> Result<Server, Failure> {
     let files = &context.tls;
     let tls = connector(files.cacert.as_ref(), files.cert.as_ref().zip(files.cert_key.as_ref()))?;
-    let token = context.credentials.clone().or_else(|| tokens::find(&context.endpoints.0));
-    Ok(server("the cluster", &context.endpoints, tls, token.map_or(Auth::None, Auth::Token)))
+    Ok(server("the cluster", &context.endpoints, tls, Auth::Like(context.client.clone())))
 }
 
 fn server(name: &'static str, endpoints: &Endpoints, tls: Option<Connector>, auth: Auth) -> Server {

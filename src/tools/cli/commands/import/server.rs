@@ -1,11 +1,11 @@
 //! Connections to etcd and to the cluster. The import uses etcd's API for both.
 
 use std::error::Error;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ringfence_client::Client;
 use ringfence_etcd_proto::etcdserverpb::auth_client::AuthClient;
 use ringfence_etcd_proto::etcdserverpb::kv_client::KvClient;
 use ringfence_etcd_proto::etcdserverpb::lease_client::LeaseClient;
@@ -44,8 +44,8 @@ pub struct Server {
 pub enum Auth {
     /// By a certificate, or not at all.
     None,
-    /// By the token in this file.
-    Token(PathBuf),
+    /// As this client of the cluster does.
+    Like(Client),
     /// By a password, which etcd exchanges for a token.
     Password { user: String, password: String },
 }
@@ -201,12 +201,10 @@ impl Auth {
         let unfit = || ImportError::Fatal(Failure::usage("the token has characters that can't be sent"));
         match self {
             Self::None => Ok(None),
-            Self::Token(file) => {
-                let bytes = std::fs::read_to_string(file);
-                let text = bytes.map_err(|error| Failure::io(&file.display().to_string(), &error))?;
-                let value = format!("Bearer {}", text.trim()).parse().map_err(|_| unfit())?;
-                Ok(Some(("authorization", value)))
-            }
+            Self::Like(client) => match client.access().authorization().await? {
+                Some(value) => Ok(Some(("authorization", value.parse().map_err(|_| unfit())?))),
+                None => Ok(None),
+            },
             Self::Password { user, password } => {
                 let request = AuthenticateRequest { name: user.clone(), password: password.clone() };
                 match AuthClient::new(connection.clone()).authenticate(request).await {
