@@ -1,6 +1,7 @@
 """Imports a real ZooKeeper while a client writes to it. kazoo compares both sides.
 
-Arguments: the `ringfence` program, ZooKeeper's port, and the cluster's ZooKeeper hosts.
+Arguments: the `ringfence` program, ZooKeeper's port, the cluster's ZooKeeper hosts, and the port
+of a ZooKeeper with skipACL.
 """
 
 from __future__ import annotations
@@ -172,8 +173,21 @@ def reports_and_protects(old: Any, new: Any, proxy: Proxy) -> None:
     expect(new.get("/app/secret")[0], b"changed")
 
 
+def reports_unenforced_acls(lax: str) -> None:
+    old = connect(lax)
+    old.create("/hidden", b"data", acl=[ALICE])
+    old.create("/read-only", b"data", acl=[ALICE, make_acl("world", "anyone", read=True)])
+    for path in ("/hidden", "/read-only"):
+        *events, failure = switch(lax + path, "--replace")
+        refused = [event for event in events if event["event"] == "refused"]
+        expect([(event["key"], "skipACL" in event["reason"]) for event in refused], [(path, True)])
+        expect(failure["error"], "INCOMPLETE")
+        expect(old.get(path)[0], b"data")
+
+
 if __name__ == "__main__":
     Path("password").write_text("wonderland\n")
     sides = connect(f"127.0.0.1:{sys.argv[2]}"), connect(sys.argv[3]), Proxy([int(sys.argv[2])])
     moves_while_written(*sides)
     reports_and_protects(*sides)
+    reports_unenforced_acls(f"127.0.0.1:{sys.argv[4]}")

@@ -108,14 +108,16 @@ def moving(ensemble: Ensemble) -> None:
     """Runs moving_in.py, with a real ZooKeeper as the source."""
     python, jars = install.python("kazoo", KAZOO), install.jars("zookeeper")
     with ExitStack() as held:
-        port = str(reserve_port(held))
-        settings = f"clientPort={port} clientPortAddress=127.0.0.1 dataDir=./data forceSync=no"
-        (ensemble.place / "zoo.cfg").write_text(settings.replace(" ", "\n"), encoding="utf-8")
+        ports = [str(reserve_port(held)) for _ in range(2)]
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
         sasl = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
         flags = "-Dzookeeper.admin.enableServer=false", f"-Dzookeeper.authProvider.1={sasl}"
-        ensemble.run("source", *java(jars, *flags, main, "zoo.cfg"))
-        arguments = ensemble.tool()[0], port, ensemble.hosts()
+        for port, skips in zip(ports, ("no", "yes"), strict=True):
+            settings = f"clientPort={port} clientPortAddress=127.0.0.1 dataDir=./data-{port}"
+            settings += f" forceSync=no skipACL={skips}"
+            (ensemble.place / f"{port}.cfg").write_text(settings.replace(" ", "\n"), "utf-8")
+            ensemble.run(f"source-{port}", *java(jars, *flags, main, f"{port}.cfg"))
+        arguments = ensemble.tool()[0], ports[0], ensemble.hosts(), ports[1]
         succeeds(ensemble.run("moving", python, HERE / "moving_in.py", *arguments))
 
 

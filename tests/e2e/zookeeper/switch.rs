@@ -60,3 +60,13 @@ async fn a_whole_tree_switches_although_its_root_has_no_data() {
     assert!(cli.text(&["import", "zookeeper", "--from", &from, "--switch"]).await.contains("the import is complete"));
     assert_eq!(cli.text(&["kv", "get", "zk/app", "--raw"]).await, "data");
 }
+
+#[tokio::test]
+async fn a_switch_is_refused_if_a_digest_isnt_sha_1() {
+    let (source, target) = tokio::join!(TestCluster::of(cluster(1)), TestCluster::of(cluster(1).name("target")));
+    let entries = [Acl::open(), acl(perms::ALL, "digest", &format!("app:{}=", "A".repeat(43)))].concat();
+    Zk::open(&source, 1).await.all([create_with("/app", entries, PERSISTENT)]).await;
+    let from = source.node(1).zookeeper_address().unwrap().to_string();
+    let refusal = Cli::of(&target).fails(1, &["import", "zookeeper", "--from", &from, "--switch"]).await;
+    assert_eq!(refusal["error"], "INCOMPLETE");
+}

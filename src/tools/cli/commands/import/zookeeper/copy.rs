@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ringfence_client::{Error, ImportedNode, Op, Txn};
 use ringfence_zookeeper_wire::{Acl, Stat};
 
+use super::enforcement::UNENFORCED;
 use super::mark::Mark;
 use super::nodes::{self, BUILT_IN, CONFIG};
 use super::source::{Source, Unread};
@@ -205,7 +206,11 @@ impl<'a> Copier<'a> {
                     self.skip(&path, Unread::Missing)?;
                 }
                 Ok((acl, stat)) => {
-                    nodes::acl_flaw(&acl).map_or(Ok(()), |flaw| self.refuse(&path, &flaw))?;
+                    if self.source.enforcement.is_skipped(&path, &acl, &stat).await? {
+                        self.refuse(&path, UNENFORCED)?;
+                    } else if let Some(flaw) = nodes::acl_flaw(&acl) {
+                        self.refuse(&path, &flaw)?;
+                    }
                     if acl.iter().any(|entry| entry.scheme == "sasl") {
                         self.report.left_out("the passwords of SASL users: give the members zookeeper_sasl_jaas")?;
                     }

@@ -11,6 +11,7 @@
 
 mod connection;
 mod copy;
+mod enforcement;
 mod mark;
 mod nodes;
 mod source;

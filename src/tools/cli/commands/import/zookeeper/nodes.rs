@@ -11,6 +11,8 @@ const ROOT_KEY: &str = "zk";
 pub const CONFIG: &str = "/zookeeper/config";
 /// The nodes that every tree has below its root.
 pub const BUILT_IN: [&str; 3] = ["/zookeeper", CONFIG, "/zookeeper/quota"];
+/// The length of a hash in a `digest` entry.
+const SHA1_BASE64_BYTES: usize = 28;
 
 pub fn key(path: &str) -> String {
     format!("{ROOT_KEY}{}", path.trim_end_matches('/'))
@@ -80,6 +82,9 @@ pub fn acl_flaw(acl: &[Acl]) -> Option<String> {
     acl.iter().find_map(|Acl { scheme, id, .. }| {
         let cause = match scheme.as_str() {
             "digest" if id.ends_with(":x") => "ZooKeeper shows the hash only to a --from-user with ADMIN",
+            "digest" if id.rsplit(':').next().is_some_and(|hash| hash.len() != SHA1_BASE64_BYTES) => {
+                "its hash isn't SHA-1, as with another digestAlg"
+            }
             "world" | "digest" | "ip" | "x509" | "sasl" => return None,
             _ => "Ringfence lacks that scheme",
         };

@@ -8,6 +8,7 @@ use ringfence_zookeeper_wire::{Acl, Request, Response, Stat, code, watch_mode};
 use tokio::time::{Instant, sleep_until};
 
 use super::connection::{Connection, Dialer};
+use super::enforcement::Enforcement;
 use crate::commands::import::error::ImportError;
 use crate::output::escape;
 use crate::output::exit;
@@ -31,6 +32,7 @@ pub struct Source {
     pub connection: Connection,
     /// Whether a recursive watch reports changes.
     pub is_watched: bool,
+    pub enforcement: Enforcement,
     root: String,
     nodes_per_second: u32,
     next_batch: Instant,
@@ -47,7 +49,9 @@ impl Source {
             // Reconnect: servers before 3.6 close the connection after an unknown operation.
             connection = dialer.connect().await?;
         }
-        let mut source = Self { connection, is_watched, root, nodes_per_second, next_batch: Instant::now() };
+        let enforcement = Enforcement::new(dialer);
+        let mut source =
+            Self { connection, is_watched, enforcement, root, nodes_per_second, next_batch: Instant::now() };
         source.sync().await?;
         if !source.root_exists().await? {
             let why = format!("ZooKeeper has no node {}", escape(source.root.as_bytes()));
