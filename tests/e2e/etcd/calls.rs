@@ -276,3 +276,17 @@ async fn a_range_in_a_transaction_names_the_revision_that_it_shows() {
     });
     assert_eq!(shown.collect::<Vec<_>>(), [before, before + 1]);
 }
+
+#[tokio::test]
+async fn an_alarm_that_would_stop_no_write_is_refused() {
+    let (_cluster, node) = TestCluster::single().await;
+    let mut maintenance = MaintenanceClient::new(node.channel);
+    for alarm in [AlarmType::Nospace, AlarmType::Corrupt].map(i32::from) {
+        let request = |action: alarm_request::AlarmAction| AlarmRequest { action: action.into(), member_id: 0, alarm };
+        let activated = maintenance.alarm(request(alarm_request::AlarmAction::Activate)).await;
+        assert_eq!(refused(activated).0, Code::Unimplemented);
+        for action in [alarm_request::AlarmAction::Get, alarm_request::AlarmAction::Deactivate] {
+            assert_eq!(maintenance.alarm(request(action)).await.unwrap().into_inner().alarms, []);
+        }
+    }
+}

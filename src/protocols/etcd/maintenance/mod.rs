@@ -7,10 +7,7 @@
 mod hash;
 mod snapshot;
 
-use std::collections::BTreeSet;
-
 use futures::stream::BoxStream;
-use parking_lot::Mutex;
 use ringfence_consensus::{Admin, AlarmKind};
 use ringfence_replica::blocking;
 use ringfence_service::{alarms::differs, status::id_of};
@@ -30,40 +27,11 @@ use crate::{
 pub struct Maintenance {
     frontend: Frontend,
     snapshots: Snapshots,
-    /// The alarms that clients activated on this member, as pairs of member id (or 0) and alarm
-    /// type. They can be listed, but have no effect.
-    alarms: Mutex<BTreeSet<(u64, i32)>>,
 }
 
 impl Maintenance {
     pub fn new(frontend: Frontend) -> Self {
-        Self { snapshots: Snapshots::new(frontend.clone()), alarms: Mutex::default(), frontend }
-    }
-
-    /// Lists, activates or deactivates alarms, and returns the affected ones.
-    fn alarm(&self, asked: &pb::AlarmRequest) -> Result<Vec<pb::AlarmMember>, Status> {
-        let unknown = |_| own(Code::InvalidArgument, "unknown alarm type or action");
-        let action = AlarmAction::try_from(asked.action).map_err(unknown)?;
-        let kind = AlarmType::try_from(asked.alarm).map_err(unknown)?;
-        let one = (asked.member_id, asked.alarm);
-        let mut alarms = self.alarms.lock();
-        let affected: Vec<(u64, i32)> = match action {
-            AlarmAction::Get => {
-                alarms.iter().filter(|(_, alarm)| kind == AlarmType::None || *alarm == asked.alarm).copied().collect()
-            }
-            AlarmAction::Activate => {
-                let is_member = |id| id == 0 || self.frontend.members.all().iter().any(|member| member.id == id);
-                if !is_member(asked.member_id) {
-                    return Err(errors::MEMBER_NOT_FOUND.into());
-                }
-                if kind != AlarmType::None {
-                    alarms.insert(one);
-                }
-                alarms.get(&one).copied().into_iter().collect()
-            }
-            AlarmAction::Deactivate => alarms.take(&one).into_iter().collect(),
-        };
-        Ok(affected.into_iter().map(|(member_id, alarm)| pb::AlarmMember { member_id, alarm }).collect())
+        Self { snapshots: Snapshots::new(frontend.clone()), frontend }
     }
 }
 
@@ -72,14 +40,21 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Reply<pb::AlarmResponse> {
         let service = self.frontend.service(&request)?;
         let asked = request.into_inner();
-        if asked.action != i32::from(AlarmAction::Get) {
+        let unknown = |_| own(Code::InvalidArgument, "unknown alarm type or action");
+        let action = AlarmAction::try_from(asked.action).map_err(unknown)?;
+        let kind = AlarmType::try_from(asked.alarm).map_err(unknown)?;
+        if action != AlarmAction::Get {
             service.administer().await.map_err(status)?;
         }
-        let mut alarms = self.alarm(&asked)?;
-        if asked.action() != AlarmAction::Activate && matches!(asked.alarm(), AlarmType::None | AlarmType::Corrupt) {
+        if action == AlarmAction::Activate && kind != AlarmType::None {
+            let why = "clients can't activate an alarm here, and writes go on; stop them with roles instead";
+            return Err(own(Code::Unimplemented, why));
+        }
+        let mut alarms = Vec::new();
+        if action != AlarmAction::Activate && kind != AlarmType::Nospace {
             let statuses = self.frontend.members.statuses().await;
             let corrupt = statuses.iter().filter(|status| differs(status)).map(id_of);
-            if asked.action() == AlarmAction::Get {
+            if action == AlarmAction::Get {
                 alarms.extend(corrupt.map(|member_id| pb::AlarmMember { member_id, alarm: AlarmType::Corrupt.into() }));
             } else {
                 disarm(corrupt, asked.member_id)?;
