@@ -98,12 +98,11 @@ impl Waiter<'_> {
         Ok(())
     }
 
-    /// Counts the lists' elements in the local state. A key of another type counts as one, so that
-    /// the waiter tries, and gets its error.
+    /// Counts the lists' elements in the local state.
     fn elements(&self, replica: &Replica) -> usize {
         let state = replica.state().1;
         let values = self.id.1.iter().filter_map(|key| state.key_ref(key));
-        let count = |value| if let Value::List(list) = value { list.len() } else { 1 };
+        let count = |value| if let Value::List(list) = value { list.len() } else { 0 };
         values.map(|found| count(Value::decode(Bytes::copy_from_slice(found.value)))).sum()
     }
 

@@ -99,6 +99,15 @@ async fn a_client_that_leaves_while_it_waits_takes_no_element() {
     assert_eq!(redis.all(["RPUSH list x", "LLEN list"]).await, [":1", ":1"]);
 }
 
+#[tokio::test]
+async fn a_waiter_ignores_a_key_of_another_type() {
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
+    let mut waiter = waiting(&cluster, "BLPOP first second 0").await;
+    assert_eq!(redis.all(["SET first text", "RPUSH second x"]).await, ["+OK", ":1"]);
+    assert_eq!(waiter.reply().await, "*2 second x");
+    begins(&waiter.ask("BLPOP first second 0").await, "-WRONGTYPE");
+}
+
 /// Returns a new client that waits in this command.
 async fn waiting(cluster: &TestCluster, command: &str) -> Redis {
     let mut waiter = Redis::open(cluster, 1).await;
@@ -138,16 +147,6 @@ async fn one_push_serves_as_many_waiters_as_it_has_elements() {
         assert_eq!(waiter.reply().await, "*2 list x");
     }
     assert_eq!(redis.ask("LLEN list").await, ":1");
-}
-
-#[tokio::test]
-async fn every_waiter_learns_that_its_key_is_no_list() {
-    let (cluster, mut redis) = Redis::with_cluster(cluster(1)).await;
-    let waiters = [waiting(&cluster, "BLPOP key 0").await, waiting(&cluster, "BLPOP key 0").await];
-    assert_eq!(redis.ask("SET key text").await, "+OK");
-    for mut waiter in waiters {
-        begins(&waiter.reply().await, "-WRONGTYPE");
-    }
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use super::arguments::integer;
 use crate::{
     numbers::{self, places},
     overlay::Overlay,
-    reply::{Answer, Error, OK, Reply},
+    reply::{Answer, Error, OK, Reply, WRONG_TYPE},
     value::List,
 };
 
@@ -70,6 +70,18 @@ pub fn pop_first(overlay: &mut Overlay<'_>, arguments: &[Bytes], side: Side) -> 
     for key in keys_and_timeout(arguments)?.0 {
         if let Some(item) = overlay.change(key, |list| Ok(side.pop(list)))? {
             return Ok(Reply::list([key, &item]));
+        }
+    }
+    Ok(Reply::NilArray)
+}
+
+/// Makes a later attempt. A waiting client takes a key of another type for an empty list.
+pub fn pop_again(overlay: &mut Overlay<'_>, arguments: &[Bytes], side: Side) -> Answer {
+    for key in keys_and_timeout(arguments)?.0 {
+        match overlay.change(key, |list| Ok(side.pop(list))) {
+            Ok(Some(item)) => return Ok(Reply::list([key, &item])),
+            Err(error) if error != WRONG_TYPE => return Err(error),
+            _ => {}
         }
     }
     Ok(Reply::NilArray)

@@ -69,6 +69,13 @@ pub enum Control {
     Watch,
 }
 
+/// Returns the form of a blocking pop for the attempts after its first.
+pub fn waiting_form(pop: &Command) -> &'static Command {
+    static LEFT: Command = command("blpop", -3, Write(|overlay, words| lists::pop_again(overlay, words, Side::Left)));
+    static RIGHT: Command = command("brpop", -3, Write(|overlay, words| lists::pop_again(overlay, words, Side::Right)));
+    if pop.name == LEFT.name { &LEFT } else { &RIGHT }
+}
+
 const fn command(name: &'static str, arity: i8, action: Action) -> Command {
     Command { name, arity, action }
 }

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{Connection, Result};
 use crate::{
-    commands::{Command, lists::keys_and_timeout},
+    commands::{Command, lists::keys_and_timeout, waiting_form},
     failure::Failure,
     job::Step,
     overlay::key_of,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Connection<'_> {
-    pub(super) async fn pop_blocking(&mut self, command: &'static Command, arguments: Vec<Bytes>) -> Result {
+    pub(super) async fn pop_blocking(&mut self, mut command: &'static Command, arguments: Vec<Bytes>) -> Result {
         let (names, timeout) = keys_and_timeout(&arguments)?;
         let mut expired = std::pin::pin!(async move {
             match timeout {
@@ -30,6 +30,7 @@ impl Connection<'_> {
             if reply != Reply::NilArray {
                 return Ok(reply);
             }
+            command = waiting_form(command);
             // Flush before joining, so that a client that doesn't read can't hold up the line.
             self.socket.flush().await.map_err(|_| Failure::Close)?;
             let waiter = waiter.get_or_insert_with(|| {
