@@ -142,7 +142,9 @@ pub enum Refusal {
         token: u64,
     },
     /// The claim's number of permits differs from the queue's.
-    #[error("the queue has {expected} permits, and the claim names {actual}")]
+    #[error(
+        "the queue has {expected} permits, and the claim names {actual}; `ringfence lock permits NAME N` changes the number"
+    )]
     PermitsMismatch {
         /// The queue's number of permits.
         expected: u32,

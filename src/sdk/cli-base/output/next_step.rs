@@ -95,7 +95,7 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
             "name a voter, as `ringfence cluster members` lists them, or `ringfence cluster promote` it first"
         }
         "PASSWORD_WRONG" | "SESSION_FOREIGN" => "open another session",
-        "PERMITS_MISMATCH" => "all callers must give the same --permits, unless `ringfence lock permits` sets one",
+        "PERMITS_MISMATCH" => "all callers must give the same --permits, unless the lock has a number of its own",
         "QUORUM_AT_RISK" => {
             "bring back the members that the message names, or remove them first if they are dead; --force removes it anyway"
         }
