@@ -83,7 +83,13 @@ fn forbid_retries(status: &mut Status) {
 /// The status of a refusal. An unknown session maps to FAILED_PRECONDITION. If the call is about
 /// the session itself, use [`refused_subject`].
 pub fn refused(refusal: Refusal) -> Status {
-    let message = refusal.to_string();
+    let message = match &refusal {
+        // A plain name in JSON is often valid base64 too, and arrives as binary data.
+        Refusal::InvalidName(why) if why.contains("UTF-8") => {
+            format!("{refusal}; in JSON, as with grpcurl, give this call's name in base64")
+        }
+        _ => refusal.to_string(),
+    };
     let (code, reason) = kind(&refusal);
     let fault = Fault::new(code, reason, message);
     match refusal {

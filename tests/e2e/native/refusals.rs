@@ -108,6 +108,9 @@ async fn invalid_names_and_claims() {
         let campaign = ElectionCampaignRequest { name, session_id, ..Default::default() };
         invalid(&what, node.election.campaign(campaign).await, "INVALID_NAME");
     }
+    // These are the bytes that "demo" stands for in JSON.
+    let leader = ElectionLeaderRequest { name: bytes::Bytes::from_static(b"\x75\xe9\xa8"), ..Default::default() };
+    assert!(node.election.leader(leader).await.unwrap_err().message().contains("base64"));
     let claim = try_acquire("l", session_id);
     let long = LockTryAcquireRequest { name: bytes(&"n".repeat(1025)), ..claim.clone() };
     let (code, reason) = refusal(node.lock.try_acquire(long).await);
