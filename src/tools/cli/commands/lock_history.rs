@@ -8,10 +8,13 @@ use super::lock_keys::{is_redis, is_zookeeper, suggest_spelling};
 use crate::args::lock::HistoryArgs;
 use crate::context::{Context, Done};
 use crate::output::failure::Failure;
-use crate::output::{Object, aligned, escape, exit, session_hex, wall_time};
+use crate::output::{Object, escape, exit, session_hex, wall_time};
 
 /// A member never returns more holds in one response.
 const PAGE: u32 = 1000;
+
+/// A wider cell, such as a ZooKeeper node's path, pushes only its own line to the right.
+const COLUMN_CHARS_MAX: usize = 40;
 
 const REDIS: &str = "Redis' locks aren't recorded, nor are their expiries. `ringfence lock show` shows the key and its \
                      remaining time, and `ringfence kv history` its versions.";
@@ -128,7 +131,7 @@ fn table(history: &LockHistoryResponse, name: &str) -> String {
     };
     let mut outages = history.outages.iter().filter(is_shown).peekable();
     let mut lines = String::new();
-    for (hold, line) in history.holds.iter().zip(aligned(&[], history.holds.iter().map(row)).lines()) {
+    for (hold, line) in history.holds.iter().zip(padded(history.holds.iter().map(row).collect())) {
         let wall_ms = hold.ended_wall_ms.max(hold.granted_wall_ms);
         while let Some(outage) = outages.next_if(|it| it.from_wall_ms <= wall_ms || hold.outage.as_ref() == Some(it)) {
             lines += &outage_line(outage);
@@ -137,6 +140,20 @@ fn table(history: &LockHistoryResponse, name: &str) -> String {
     }
     lines.extend(outages.map(outage_line));
     lines
+}
+
+/// Joins each row's cells, and aligns the narrow ones.
+fn padded(rows: Vec<Vec<String>>) -> Vec<String> {
+    let width = |column: usize| {
+        let widths = rows.iter().map(|row| row[column].chars().count());
+        widths.filter(|width| *width <= COLUMN_CHARS_MAX).max().unwrap_or(0)
+    };
+    let widths = Vec::from_iter((0..rows.first().map_or(0, Vec::len)).map(width));
+    let line = |row: &Vec<String>| {
+        let cells = Vec::from_iter(row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}")));
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
 }
 
 fn lasts_into(hold: &RecordedHold, outage: &Period) -> bool {
@@ -168,7 +185,7 @@ fn notes(history: &LockHistoryResponse, args: &HistoryArgs) -> Vec<String> {
         wants_outcomes && history.outcomes_since_wall_ms > history.lost_since_wall_ms.max(args.since.unwrap_or(0));
     notes.push(match history.all_since_wall_ms {
         _ if is_of_nodes => format!(
-            "The record begins at {since}. It has the lost nodes that you may read, on members from 0.6.0 on, recent \
+            "The record begins at {since}. It has the lost nodes that you may read, recent \
              nodes of closed sessions, and none that a client deleted. Times are in UTC."
         ),
         all if args.prefix && all > 0 => format!(
@@ -199,9 +216,7 @@ fn notes(history: &LockHistoryResponse, args: &HistoryArgs) -> Vec<String> {
     }
     notes.extend(history.silent_members.iter().map(|id| format!("Node {id} didn't add its record.")));
     if name.is_empty() && history.holds.is_empty() {
-        notes.push(
-            "Redis' locks aren't recorded. Before 0.6.0, neither were ZooKeeper's, nor locks given up.".to_owned(),
-        );
+        notes.push("Redis' locks aren't recorded.".to_owned());
     }
     if history.stale {
         notes.push("The member that answered has no leader now, so the newest holds may be missing.".to_owned());
@@ -219,4 +234,16 @@ fn span(from_wall_ms: u64, to_wall_ms: u64) -> String {
     let to = if to_wall_ms == 0 { "now".to_owned() } else { moment(to_wall_ms) };
     let time = to.split_once(' ').filter(|(date, _)| from.starts_with(date)).map_or(&*to, |(_, time)| time);
     format!("{from} to {time}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_name_widens_no_other_line() {
+        let long = "n".repeat(200);
+        let rows = ["a", "abc", &long].map(|name| vec![name.to_owned(), "end".to_owned()]);
+        assert_eq!(padded(rows.into()), ["a    end", "abc  end", &format!("{long}  end")]);
+    }
 }
