@@ -230,6 +230,9 @@ pub struct ClusterStatusResponse {
     /// how to rescue the data that is left. Never set in a local status.
     #[prost(string, tag = "5")]
     pub rescue: ::prost::alloc::string::String,
+    /// The setting `cluster`.
+    #[prost(string, tag = "6")]
+    pub cluster_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberStatus {

@@ -133,7 +133,9 @@ type ClusterStatusResponse struct {
 	Members []*MemberStatus `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	// Set if a majority of the voters has lost its data, so that the cluster won't recover by itself:
 	// how to rescue the data that is left. Never set in a local status.
-	Rescue        string `protobuf:"bytes,5,opt,name=rescue,proto3" json:"rescue,omitempty"`
+	Rescue string `protobuf:"bytes,5,opt,name=rescue,proto3" json:"rescue,omitempty"`
+	// The setting `cluster`.
+	ClusterName   string `protobuf:"bytes,6,opt,name=cluster_name,json=clusterName,proto3" json:"cluster_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,6 +201,13 @@ func (x *ClusterStatusResponse) GetMembers() []*MemberStatus {
 func (x *ClusterStatusResponse) GetRescue() string {
 	if x != nil {
 		return x.Rescue
+	}
+	return ""
+}
+
+func (x *ClusterStatusResponse) GetClusterName() string {
+	if x != nil {
+		return x.ClusterName
 	}
 	return ""
 }
@@ -2049,13 +2058,14 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1aringfence/v1/cluster.proto\x12\fringfence.v1\x1a\x19ringfence/v1/common.proto\",\n" +
 	"\x14ClusterStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xc7\x01\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xea\x01\n" +
 	"\x15ClusterStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x124\n" +
 	"\amembers\x18\x04 \x03(\v2\x1a.ringfence.v1.MemberStatusR\amembers\x12\x16\n" +
-	"\x06rescue\x18\x05 \x01(\tR\x06rescue\"\xd3\f\n" +
+	"\x06rescue\x18\x05 \x01(\tR\x06rescue\x12!\n" +
+	"\fcluster_name\x18\x06 \x01(\tR\vclusterName\"\xd3\f\n" +
 	"\fMemberStatus\x12,\n" +
 	"\x06member\x18\x01 \x01(\v2\x14.ringfence.v1.MemberR\x06member\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\bR\treachable\x12\x14\n" +

@@ -94,7 +94,8 @@ impl cluster_server::Cluster for Cluster {
         let own = members.iter().find(|status| id_of(status) == own_id);
         let (leader, term) = own.map_or((0, 0), |own| (own.leader, own.term));
         let rescue = ringfence_proto::problems::rescue(&members).unwrap_or_default();
-        Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue }))
+        let cluster_name = self.members.cluster_name().to_owned();
+        Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue, cluster_name }))
     }
 
     async fn file_checks(&self, _: Request<v1::ClusterFileChecksRequest>) -> Reply<v1::ClusterFileChecksResponse> {

@@ -152,6 +152,7 @@ async fn elections() {
 async fn the_cluster() {
     let (cluster, cli) = Cli::with_cluster(3).await;
     let status = cli.object(&["cluster", "status"]).await;
+    assert_ne!(status["cluster_name"].as_str().unwrap(), "");
     let leader = status["leader"].as_u64().unwrap();
     let ids: BTreeSet<u64> =
         status["members"].as_array().unwrap().iter().map(|one| one["id"].as_u64().unwrap()).collect();

@@ -51,6 +51,10 @@ impl Members {
         Self { node: account.node.clone(), account }
     }
 
+    pub fn cluster_name(&self) -> &str {
+        &self.account.cluster_name
+    }
+
     /// The cluster's members, as far as this member knows.
     pub fn all(&self) -> Vec<Member> {
         self.node.members()

@@ -26,6 +26,7 @@ use crate::{access::quotas::Bounds, limits::state_bound::StateBound, telemetry::
 /// Everything that a member's status is built from. Clones describe the same member.
 #[derive(Clone)]
 pub struct Account {
+    pub cluster_name: String,
     pub node: Arc<dyn Membership>,
     pub replica: Arc<Replica>,
     pub readiness: Readiness,

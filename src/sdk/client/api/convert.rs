@@ -168,6 +168,7 @@ pub(crate) fn members(answer: v1::ClusterMembersResponse) -> Members {
 pub(crate) fn cluster_status(answer: v1::ClusterStatusResponse) -> ClusterStatus {
     let header = answer.header.unwrap_or_default();
     ClusterStatus {
+        cluster_name: answer.cluster_name,
         cluster_id: header.cluster_id,
         answered_by: header.node_id,
         leader: some(answer.leader),

@@ -360,6 +360,8 @@ pub struct Members {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ClusterStatus {
+    /// The cluster's name. Empty if a member of version 0.9 has answered.
+    pub cluster_name: String,
     /// The cluster's id.
     pub cluster_id: u64,
     /// The member that answered.

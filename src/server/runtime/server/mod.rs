@@ -305,6 +305,7 @@ impl Server {
         spawn(bound.clone().follow(shared.clone(), stopping.clone()));
         let bounds = Bounds::new(settings.most_each);
         let account = Account {
+            cluster_name: settings.cluster.clone(),
             node: shared.clone(),
             replica: replica.clone(),
             readiness: readiness.clone(),

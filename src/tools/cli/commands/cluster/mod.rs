@@ -99,6 +99,7 @@ fn status_object(status: &ClusterStatus, checks: &[FileChecks]) -> Object {
         .field("leader", status.leader)
         .field("term", status.term)
         .field("revision", status.revision)
+        .field("cluster_name", status.cluster_name.as_str())
         .field("cluster_id", format!("{:016x}", status.cluster_id))
         .field("answered_by", status.answered_by)
         .field("rescue", status.rescue.clone())
@@ -177,7 +178,8 @@ fn status_lines(status: &ClusterStatus, problems: &[String], checks: &[FileCheck
         (None, None) => "no leader".to_owned(),
     };
     let mut lines = format!(
-        "cluster {:016x}: {leader}, term {}, revision {}, {}\n",
+        "cluster {} ({:016x}): {leader}, term {}, revision {}, {}\n",
+        escape(status.cluster_name.as_bytes()),
         status.cluster_id,
         status.term,
         status.revision,
