@@ -48,6 +48,8 @@ const BEGINS: Param = Param::new("prefix", "Only keys with this prefix, which ne
 const KEYS_ONLY: Param = Param::new("keys_only", "Without values.", Kind::Flag);
 const SESSION: Param =
     Param::new("session", "Binds the key to this session. The key is deleted when the session ends.", Kind::Session);
+const KEEP_SESSION: Param =
+    Param::new("keep_session", "Keeps the key's session, also another user's. The key must exist.", Kind::Flag);
 const KEEP_EXPIRY: Param =
     Param::new("keep_expiry", "Keeps the expiry that a Redis client has set. Other writes clear it.", Kind::Flag);
 const HOLDS: Param = Param::new("holds", "LOCK=TOKEN: only while this token owns the lock.", Kind::Holds);
@@ -70,7 +72,7 @@ pub const ROUTES: &[Route] = &[
         .headers(&[&LAST_EVENT_ID]),
     Route::new(Method::PUT, "/v1/kv/{key}", Gives::json::<Written>(), |ask| Box::pin(put(ask)))
         .about("Writes a key; the body is its value, as it is.")
-        .params(&[&SESSION, &KEEP_EXPIRY, &HOLDS])
+        .params(&[&SESSION, &KEEP_SESSION, &KEEP_EXPIRY, &HOLDS])
         .headers(&[&MATCHES, &MATCHES_NOT])
         .takes("The value."),
     Route::new(Method::DELETE, "/v1/kv/{key}", Gives::json::<Deleted>(), |ask| Box::pin(delete(ask)))
@@ -263,7 +265,8 @@ async fn put(mut ask: Ask) -> Answer {
     let compare = conditions(&ask)?;
     let value = ask.value().await?;
     let end = if ask.params.flag(&KEEP_EXPIRY) { PutEnd::Keep } else { PutEnd::Never };
-    let put = Put { session: ask.params.session(&SESSION), end, ..Put::new(ask.name.clone(), value) };
+    let keep_session = ask.params.flag(&KEEP_SESSION);
+    let put = Put { session: ask.params.session(&SESSION), keep_session, end, ..Put::new(ask.name.clone(), value) };
     let writes::Written { key, revision, .. } = ask.service.write(If(compare, put), None).await?.ok_or_else(changed)?;
     let mut response = done(&Written { key: key.as_ref().into(), revision })?;
     let tag = HeaderValue::try_from(tag(revision, "")).map_err(|_| Problem::unexpected())?;
