@@ -772,6 +772,9 @@ pub struct HoldSearch {
     /// Further keys whose nodes the caller may see, unless an ACL has hidden their names.
     #[prost(message, repeated, tag = "5")]
     pub listed: ::prost::alloc::vec::Vec<NameRange>,
+    /// Only holds with this text in the name, the session's description or the value.
+    #[prost(string, tag = "6")]
+    pub text: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NameRange {

@@ -67,7 +67,7 @@ pub use calls::write_path::{InOrder, RETRY_AFTER_RESTORE_MS};
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
-pub use observe::{description::Described, lock_history, lock_keys, password_uses, top};
+pub use observe::{description::Described, lock_history, lock_keys, needle::Needle, password_uses, top};
 pub use proposer::{Interest, Patience};
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;

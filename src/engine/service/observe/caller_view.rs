@@ -17,6 +17,7 @@ use ringfence_core::{
 use ringfence_proto::v1::{Period, RecordedHold};
 
 pub use super::keyset::KeySet;
+use super::needle::Needle;
 use super::timeline::{ElectionNames, History, HoldsSnapshot, Load, LockHistory, Roster};
 use crate::{
     ServiceError,
@@ -209,11 +210,15 @@ impl Visible {
     }
 
     /// Finds up to `limit` locks that nobody holds now, and returns the last hold of each, newest
-    /// first. It asks no other member.
-    pub fn past_locks(&self, matches: impl Fn(&[u8]) -> bool, limit: usize) -> Vec<RecordedHold> {
+    /// first, but an exact name before all. It asks no other member.
+    pub fn past_locks(&self, needle: &Needle, limit: usize) -> Vec<RecordedHold> {
         let is_free = |name: &[u8]| self.state.queues_in(&Span::Key(Bytes::copy_from_slice(name))).next().is_none();
-        let is_wanted = |name: &[u8]| matches(name) && self.may.see.contains(name) && is_free(name);
-        self.history.last_holds(&self.holds, &is_wanted, limit)
+        let find = |is_exact: bool| {
+            let matches = |name: &[u8]| needle.is_in(name) && needle.is_all_of(name) == is_exact;
+            let is_wanted = |name: &[u8]| matches(name) && self.may.see.contains(name) && is_free(name);
+            self.history.last_holds(&self.holds, &is_wanted, limit)
+        };
+        [true, false].into_iter().flat_map(find).take(limit).collect()
     }
 
     /// Counts the keys that aren't claims.

@@ -15,7 +15,7 @@ use super::losses::{
     record::{self, Periods},
     search::{Search, node_key},
 };
-use super::{caller_view::Visible, description, keyset::KeySet, lock_keys};
+use super::{caller_view::Visible, description, keyset::KeySet, lock_keys, needle::Needle};
 use crate::{
     access::authorization::{Need, has_tree},
     calls::service::Service,
@@ -75,9 +75,11 @@ pub fn browse<'a>(
     service: &'a Service,
     members: &'a Members,
     wanted: LockHistoryRequest,
+    needle: &Needle,
 ) -> BoxFuture<'a, Result<LockHistoryResponse>> {
+    let text = needle.as_str().to_owned();
     let with_waiters = wanted.name.is_empty() && !wanted.prefix;
-    let search = HoldSearch { with_waiters, wanted: Some(wanted), ..HoldSearch::default() };
+    let search = HoldSearch { with_waiters, text, wanted: Some(wanted), ..HoldSearch::default() };
     Box::pin(gather(service, members, search, Vec::new()))
 }
 

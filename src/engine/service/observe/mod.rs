@@ -8,6 +8,7 @@ pub mod lock_history;
 pub mod lock_keys;
 pub mod longest_waits;
 mod losses;
+pub(crate) mod needle;
 pub mod password_uses;
 pub mod timeline;
 pub mod top;

@@ -62,7 +62,7 @@ pub const ROUTES: &[Route] = &[
         .params(&[&NAME, &LIMIT]),
     Route::new(Method::GET, "/v1/browse/history", Gives::json::<PastHolds>(), |ask| Box::pin(list_holds(ask)))
         .about("The ended holds of many locks, with their jobs' outcomes.")
-        .params(&[&PREFIX, &FAILED, &HOLDS_OFFSET, &LIMIT]),
+        .params(&[&QUERY, &PREFIX, &FAILED, &HOLDS_OFFSET, &LIMIT]),
     Route::new(Method::GET, "/v1/browse/sessions", Gives::json::<FoundSessions>(), |ask| Box::pin(find_sessions(ask)))
         .about("Searches sessions by description and id.")
         .params(&[&QUERY, &HOST, &SESSION, &OFFSET, &LIMIT]),
@@ -125,7 +125,8 @@ async fn show_lock(ask: Ask) -> Answer {
     let wanted = LockHistoryRequest { name: name.clone(), limit: HOLDS_MAX, ..LockHistoryRequest::default() };
     let details = ask.service.browse(move |visible| LockDetails::find(visible, &name, limit)).await??;
     // The history is read second, so that it has every hold that the queue no longer shows.
-    ask.found(&details.with_history(&lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?))
+    let ended = lock_history::browse(&ask.service, &ask.frontend.members, wanted, &Needle::default()).await?;
+    ask.found(&details.with_history(&ended))
 }
 
 async fn list_holds(ask: Ask) -> Answer {
@@ -138,7 +139,9 @@ async fn list_holds(ask: Ask) -> Answer {
         ..LockHistoryRequest::default()
     };
     ask.service.count_request()?;
-    ask.found(&PastHolds::of(&lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?, offset))
+    let needle = Needle::new(&ask.params.text(&QUERY).unwrap_or_default());
+    let ended = lock_history::browse(&ask.service, &ask.frontend.members, wanted, &needle).await?;
+    ask.found(&PastHolds::of(&ended, offset))
 }
 
 async fn find_sessions(ask: Ask) -> Answer {
@@ -166,11 +169,7 @@ async fn find_all(ask: Ask) -> Answer {
         hosts: locks::hosts(visible, &search.needle, search.limit),
         keys: keys::find(visible, &search.needle, search.limit),
         deleted_keys: keys::find_deleted(visible, &search.needle, search.limit),
-        past_locks: visible
-            .past_locks(|name| search.needle.is_in(name), search.limit)
-            .iter()
-            .map(PastHold::from)
-            .collect(),
+        past_locks: visible.past_locks(&search.needle, search.limit).iter().map(PastHold::from).collect(),
         sessions: sessions::find(visible, &search, &frontend.sessions).sessions,
         locks: LockSearch { search, ..LockSearch::default() }.run(visible, &frontend.locks).locks,
     });
@@ -188,6 +187,6 @@ async fn events(ask: Ask) -> Answer {
         LockHistoryRequest { limit: LOSSES_MAX.min(offset + limit + 1) as u32, ..LockHistoryRequest::default() };
     // This counts the request, so a caller over its rate makes no other member search.
     let roster = ask.service.browse(move |_| service.roster()).await?;
-    let losses = lock_history::browse(&ask.service, &ask.frontend.members, wanted).await?;
+    let losses = lock_history::browse(&ask.service, &ask.frontend.members, wanted, &Needle::default()).await?;
     ask.found(&ask.service.survey(move |_| RecentEvents::of(&losses, &roster, offset, limit)).await?)
 }

@@ -128,13 +128,13 @@ pub struct DeletedKey {
 }
 
 pub fn find_deleted(visible: &Visible, needle: &Needle, limit: usize) -> Vec<DeletedKey> {
-    let found = visible.deleted_keys().filter(|deletion| needle.is_in(deletion.key)).take(limit);
+    let found = needle.pick(visible.deleted_keys(), |deletion| deletion.key, limit).into_iter();
     found.map(|deletion| DeletedKey { key: deletion.key.into(), deleted_wall_ms: deletion.wall_ms }).collect()
 }
 
 /// Finds keys by name, leaving out claims.
 pub fn find(visible: &Visible, needle: &Needle, limit: usize) -> Vec<KeyRow> {
     let all = visible.keys(&Span::From(Bytes::new()));
-    let found = all.filter(|version| !version.claim && needle.is_in(version.key));
-    found.take(limit).map(|version| KeyRow::new(visible, version)).collect()
+    let found = needle.pick(all.filter(|version| !version.claim), |version| version.key, limit);
+    found.into_iter().map(|version| KeyRow::new(visible, version)).collect()
 }

@@ -103,12 +103,15 @@ impl LockSearch {
             answer.counts.queued += usize::from(is_queued);
             answer.counts.elections += usize::from(is_election);
             if is_of_kind {
-                rows.push(((self.rank(visible, queue), place), queue.name));
+                rows.push(((self.rank(visible, queue), place), queue.name, self.search.needle.is_all_of(queue.name)));
             }
         }
         let found = rows.len();
-        let page = self.search.page(rows, |a, b| if self.reverse { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
-        (page.map(|(_, name)| name.clone()).collect(), FoundLocks { found, hosts: busiest(by_host), ..answer })
+        let page = self.search.page(rows, |(one, _, is_exact), (other, _, is_other_exact)| {
+            let by_column = if self.reverse { other.cmp(one) } else { one.cmp(other) };
+            is_other_exact.cmp(is_exact).then(by_column)
+        });
+        (page.map(|(_, name, _)| name.clone()).collect(), FoundLocks { found, hosts: busiest(by_host), ..answer })
     }
 
     fn matches(&self, visible: &Visible, queue: QueueRef<'_>) -> bool {

@@ -1,47 +1,14 @@
-//! The parts that all searches share: matching, paging, previews and counts by host.
+//! The parts that all searches share: paging, previews and counts by host.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
 use ringfence_core::SessionId;
+pub use ringfence_service::Needle;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Maximum number of hosts that a list offers as filters.
 const HOSTS_MAX: usize = 20;
-
-/// Search text, which matches as a case-insensitive substring. Empty text matches everything.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Needle(String);
-
-impl Needle {
-    pub fn new(typed: &[u8]) -> Self {
-        let typed = String::from_utf8_lossy(typed);
-        Self(lowercase(typed.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')))
-    }
-
-    pub fn is_in(&self, text: impl AsRef<[u8]>) -> bool {
-        let (text, needle) = (text.as_ref(), self.0.as_bytes());
-        let Some(first) = needle.first() else { return true };
-        if needle.is_ascii() {
-            let matches = |part: &[u8]| part[0].to_ascii_lowercase() == *first && part.eq_ignore_ascii_case(needle);
-            return text.windows(needle.len()).any(matches);
-        }
-        !text.is_ascii() && lowercase(&String::from_utf8_lossy(text)).contains(&self.0)
-    }
-
-    /// Whether the text is the start of a session's id in hex. The text must have at least six
-    /// digits, since fewer would match by chance.
-    pub fn begins(&self, session: SessionId) -> bool {
-        let digits = self.0.len();
-        (6..=16).contains(&digits) && u64::from_str_radix(&self.0, 16) == Ok(session.0 >> (64 - 4 * digits))
-    }
-}
-
-/// Lowercases each letter separately. `str::to_lowercase` treats a word's final sigma differently,
-/// which would break substring matches.
-fn lowercase(text: &str) -> String {
-    text.chars().flat_map(char::to_lowercase).collect()
-}
 
 /// The filters and the page that lists of locks and sessions have in common.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -100,16 +67,6 @@ pub fn preview(value: &[u8], bytes_max: usize) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn text_is_found_as_people_type_it() {
-        let needle = |typed: &str| Needle::new(typed.as_bytes());
-        assert!(needle("\u{feff} MIGR\r\n").is_in(b"\xff/Migrate") && needle("größe").is_in("a/GRÖßE"));
-        assert!(needle(" ").is_in("") && !needle("migrate").is_in("migr") && !needle("ö").is_in("o"));
-        let session = SessionId(0x0a1b_2c3d_0000_0001);
-        assert!(needle("0A1B2C").begins(session) && needle("0a1b2c3d00000001").begins(session));
-        assert!(!needle("0a").begins(session) && !needle("a1b2c3").begins(session));
-    }
 
     #[test]
     fn a_preview_ends_between_characters() {

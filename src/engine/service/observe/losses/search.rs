@@ -13,7 +13,10 @@ use ringfence_proto::{
 };
 
 use super::record::{self, Key};
-use crate::{ended::Hold, observe::keyset::KeySet};
+use crate::{
+    ended::Hold,
+    observe::{keyset::KeySet, needle::Needle},
+};
 
 pub struct Search<'a> {
     pub wanted: &'a LockHistoryRequest,
@@ -24,6 +27,7 @@ pub struct Search<'a> {
     pub node: Option<Bytes>,
     before: Option<Key>,
     with_waiters: bool,
+    needle: Needle,
 }
 
 impl<'a> Search<'a> {
@@ -43,6 +47,7 @@ impl<'a> Search<'a> {
             node: node_key(&wanted.name),
             before,
             with_waiters: search.with_waiters,
+            needle: Needle::new(search.text.as_bytes()),
         })
     }
 
@@ -74,6 +79,11 @@ impl<'a> Search<'a> {
             && (hold.outcome.is_none() || self.wants_outcome(hold.is_success()))
             && (self.with_waiters || hold.granted_wall_ms > 0)
             && self.before.as_ref().is_none_or(|before| record::key(hold) < *before)
+            && self.wants_text(&hold.name, hold.session_owner.as_bytes(), public_value(hold).as_bytes())
+    }
+
+    pub fn wants_text(&self, name: &[u8], owner: &[u8], value: &[u8]) -> bool {
+        self.needle.is_in(name) || self.needle.is_in(owner) || self.needle.is_in(value)
     }
 
     pub fn wants_lock(&self, name: &[u8]) -> bool {
@@ -105,6 +115,12 @@ impl<'a> Search<'a> {
         holds.dedup_by(|one, other| record::key(one) == record::key(other));
         holds.truncate(self.enough());
     }
+}
+
+/// The value that a holder's words quote. A search must not reveal a node's, which an ACL may
+/// protect.
+fn public_value(hold: &RecordedHold) -> &str {
+    hold.holder.split_once(" value \"").filter(|_| !record::is_node(hold)).map_or("", |(_, value)| value)
 }
 
 fn is_at_or_below(rest: &[u8]) -> bool {

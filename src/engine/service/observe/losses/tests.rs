@@ -63,9 +63,8 @@ fn ask(members: &[&Member], wanted: LockHistoryRequest) -> LockHistoryResponse {
     let search = HoldSearch {
         wanted: Some(wanted),
         visible: vec![NameRange::default()],
-        with_waiters: false,
         readable: vec![NameRange::default()],
-        listed: Vec::new(),
+        ..HoldSearch::default()
     };
     combine(&search, members.iter().map(|member| member.history.find(&search)).collect())
 }

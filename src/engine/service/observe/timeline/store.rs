@@ -207,7 +207,8 @@ impl History {
 /// Returns enough of the newest holds of a search that covers many locks.
 fn newest_below(snapshot: &HoldsSnapshot, search: &Search<'_>) -> Vec<RecordedHold> {
     let mut found: Vec<RecordedHold> = Vec::new();
-    for hold in snapshot.newest_first().filter(|hold| search.wants_lock(hold.name) && search.wants_end(hold)) {
+    let below = snapshot.newest_first().filter(|hold| search.wants_lock(hold.name) && search.wants_end(hold));
+    for hold in below.filter(|hold| search.wants_text(hold.name, hold.owner, hold.value)) {
         // An answer orders one entry's holds differently, so the search ends between entries.
         if found.len() >= search.enough() && found.last().is_some_and(|last| last.revision > hold.revision) {
             break;
