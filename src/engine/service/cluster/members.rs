@@ -115,6 +115,11 @@ impl Members {
         self.node.file_checks()
     }
 
+    /// Returns the `leader_priority` of each member that answers, by node id.
+    pub fn leader_priorities(&self) -> BTreeMap<u64, u32> {
+        self.node.leader_priorities()
+    }
+
     /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of
     /// members, so it asks the founding members in its settings instead.
     pub async fn statuses(&self) -> Vec<v1::MemberStatus> {

@@ -32,6 +32,8 @@ pub struct Node {
     damage_findings: Option<u64>,
     /// How often it has repaired its files since its start.
     damage_repairs: Option<u64>,
+    /// The member's setting; null if it doesn't answer.
+    leader_priority: Option<u32>,
 }
 
 pub fn nodes(
@@ -39,6 +41,7 @@ pub fn nodes(
     statuses: &[MemberStatus],
     roster: &Roster,
     checks: &BTreeMap<u64, FileChecks>,
+    priorities: &BTreeMap<u64, u32>,
 ) -> Vec<Node> {
     let committed = statuses.iter().map(|status| status.committed_index).max().unwrap_or(0);
     let node = |status: &MemberStatus| {
@@ -63,6 +66,7 @@ pub fn nodes(
             files_checked_wall_ms: checks.map(|checks| checks.checked_wall_ms),
             damage_findings: checks.map(|checks| checks.findings),
             damage_repairs: checks.map(|checks| checks.repairs),
+            leader_priority: priorities.get(&id).copied(),
         }
     };
     statuses.iter().map(node).collect()
