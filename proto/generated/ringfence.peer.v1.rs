@@ -872,6 +872,16 @@ pub struct LockRecords {
     /// The member may lack holds with an outcome that ended before this time.
     #[prost(uint64, tag = "8")]
     pub outcomes_since_wall_ms: u64,
+    /// Only in the file, where the last one counts.
+    #[prost(message, optional, tag = "9")]
+    pub elections: ::core::option::Option<ElectionMarks>,
+}
+/// Hashes of all names that clients use as elections.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ElectionMarks {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub hashes: ::prost::alloc::vec::Vec<u64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

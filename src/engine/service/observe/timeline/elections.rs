@@ -2,6 +2,7 @@
 //!
 //! The state doesn't distinguish elections from locks. So the member that serves a campaign marks
 //! the name as an election, and members share their marks for as long as the name has claims.
+//! A leader doesn't campaign again after a restart, so the keeper saves the marks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -30,7 +31,7 @@ struct Mark {
 }
 
 /// A snapshot of the marked names, as sorted hashes.
-pub(crate) struct ElectionNames(Vec<u64>);
+pub(crate) struct ElectionNames(pub(super) Vec<u64>);
 
 impl ElectionNames {
     pub fn contains(&self, name: &[u8]) -> bool {
@@ -55,7 +56,7 @@ impl Elections {
         self.0.lock().iter().filter(|(_, mark)| mark.is_confirmed).map(|(hash, _)| *hash).collect()
     }
 
-    /// Adds another member's marks.
+    /// Adds the marks of another member, or of an earlier process.
     pub(super) fn learn(&self, hashes: &[u64]) {
         let (mut marks, seen) = (self.0.lock(), Instant::now());
         for hash in hashes {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use ringfence_consensus::Membership;
 use ringfence_core::SessionId;
 use ringfence_machine::folder::Folder;
+use ringfence_proto::peer::{ElectionMarks, LockRecords};
 use ringfence_replica::{Stopping, blocking};
 use tokio::time::{sleep, timeout};
 
@@ -39,6 +40,8 @@ pub struct Keeper {
     /// The directory is held open, because another volume may be mounted on its path later.
     folder: OnceLock<Folder>,
     writer: Mutex<Option<Writer>>,
+    /// The marks of elections that the file has.
+    saved_marks: Mutex<Vec<u64>>,
 }
 
 impl Keeper {
@@ -53,8 +56,18 @@ impl Keeper {
         }
         let stored = directory.as_deref().and_then(file::read);
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
+        let frames = stored.as_ref().map_or(&[][..], |stored| &stored.records[..]);
+        if let Some(marks) = frames.iter().rev().find_map(|records| records.elections.as_ref()) {
+            history.elections.learn(&marks.hashes);
+        }
         history.incidents.lock().stored = stored;
-        let keeper = Self { history: history.clone(), directory, folder: OnceLock::new(), writer: Mutex::default() };
+        let keeper = Self {
+            history: history.clone(),
+            directory,
+            folder: OnceLock::new(),
+            writer: Mutex::default(),
+            saved_marks: Mutex::default(),
+        };
         // A new directory doesn't exist yet.
         let _ = keeper.folder();
         Arc::new(keeper)
@@ -159,23 +172,27 @@ impl Keeper {
         Ok(self.folder.get())
     }
 
-    /// Saves new incidents. If `is_due`, also saves that there were none.
+    /// Saves new incidents and marks. If `is_due`, also saves that there were none.
     pub(crate) fn save(&self, is_due: bool) -> io::Result<()> {
         let instance = self.history.instance();
         let Some(directory) = self.folder()?.filter(|_| instance != 0) else { return Ok(()) };
         let mut slot = self.writer.lock();
         let unsaved = self.history.settled().take_unsaved();
+        let hashes = self.history.elections.names().0;
+        let is_changed = std::mem::replace(&mut *self.saved_marks.lock(), hashes.clone()) != hashes;
+        let marks = ElectionMarks { hashes };
+        let unsaved = unsaved.map(|unsaved| LockRecords { elections: is_changed.then(|| marks.clone()), ..unsaved });
         // After an error, the slot stays empty, and the next save writes everything.
         let writer = match slot.take().zip(unsaved) {
             Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) && writer.is_in(directory)? => {
-                if is_due || file::has_incidents(&unsaved) {
+                if is_due || is_changed || file::has_incidents(&unsaved) {
                     writer.append(&unsaved)?;
                 }
                 writer
             }
             _ => {
                 let all = self.history.incidents.lock().take_all();
-                Writer::create(directory, instance, &all)?
+                Writer::create(directory, instance, &LockRecords { elections: Some(marks), ..all })?
             }
         };
         let ago = self.history.served.lock().ago(instance).unwrap_or_default();
