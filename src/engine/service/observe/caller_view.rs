@@ -99,6 +99,11 @@ impl Service {
         self.member().history.outages.lock().since(since_wall_ms).collect()
     }
 
+    /// Whether ZooKeeper's tree exists, and so reserves the keys of its nodes.
+    pub fn has_tree(&self) -> bool {
+        crate::access::authorization::has_tree(&self.member().replica)
+    }
+
     /// Marks a name as an election, so that operators see it listed as one. Does nothing unless the
     /// caller may campaign for that name.
     pub fn note_election(&self, name: &Bytes) {

@@ -66,6 +66,8 @@ pub struct View {
     cluster_name: String,
     /// Whether this member's data is deleted when its process exits.
     temporary: bool,
+    /// Whether `zk` and the keys below it are ZooKeeper's nodes, which only its clients write.
+    zookeeper_tree: bool,
     /// The current problems, worst first. They include the stuck queues and saga runs that the
     /// caller may see.
     problems: Vec<Finding>,
@@ -228,6 +230,7 @@ impl Overview {
             leader_since_wall_ms: takeover.map(|takeover| takeover.wall_ms.max(resumed_wall_ms)),
             cluster_name: self.cluster_name.clone(),
             temporary: self.temporary,
+            zookeeper_tree: self.service.has_tree(),
             problems,
             nodes: nodes::nodes(
                 cluster.leader,
