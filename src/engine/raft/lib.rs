@@ -26,6 +26,7 @@ mod assertions;
 pub mod codec;
 mod errors;
 mod failure;
+mod forged;
 mod handle;
 mod leadership;
 mod majority;

@@ -20,7 +20,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use openraft::{
     errors::RaftError,
-    raft::{TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{VoteRequest, VoteResponse},
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use tokio::sync::{mpsc, oneshot};
@@ -30,14 +30,13 @@ use super::{
     timeouts::Timeouts,
 };
 use crate::{
+    forged,
     handle::{Raft, peer_address},
     network::pool::Pool,
     runtime::Runtime,
-    types::{LeaderId, TypeConfig, Vote},
+    types::{LeaderId, TypeConfig},
 };
 
-/// No member has this id, so a transfer to it only ends the lease.
-const NOBODY: u64 = 0;
 /// A dying process may close its connections a little before its port.
 const PROBES: u32 = 8;
 
@@ -71,11 +70,8 @@ impl Voter {
         let (question, trust) = oneshot::channel();
         let _ = self.notices.send(Notice::PreVote(question));
         match trust.await.unwrap_or_default() {
-            Trust::Hears => {
-                let vote = raft.server_metrics().borrow_watched().vote;
-                return Ok(VoteResponse::new(vote, raft.data_metrics().borrow_watched().last_log, false));
-            }
-            Trust::Misses(leader) => transfer(raft, leader, NOBODY).await,
+            Trust::Hears => return Ok(forged::refuse_pre_vote(raft)),
+            Trust::Misses(leader) => forged::end_lease(raft, leader).await,
             Trust::NoLeader => {}
         }
         let answer = raft.pre_vote(request).await?;
@@ -167,20 +163,13 @@ async fn stand(raft: Raft, leader: LeaderId, cause: Cause) {
     match cause {
         Cause::Dead => {
             tracing::info!(leader = leader.node_id, "the leader's port is closed; standing for election");
-            // After a transfer, the other voters ignore the lease too.
-            transfer(&raft, leader, *raft.node_id()).await;
+            forged::succeed(&raft, leader).await;
         }
         Cause::Silent(silence) => {
             let silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
             tracing::info!(leader = leader.node_id, silent_ms, "the leader is silent; asking for pre-votes");
-            transfer(&raft, leader, NOBODY).await;
+            forged::end_lease(&raft, leader).await;
             let _ = raft.trigger().elect(true).await;
         }
     }
-}
-
-/// Tells this member's raft that the leader has handed over, which ends the leader's lease.
-async fn transfer(raft: &Raft, leader: LeaderId, to: u64) {
-    let vote = Vote { leader_id: leader, committed: true };
-    let _ = raft.handle_transfer_leader(TransferLeaderRequest::<TypeConfig>::new(vote, to, None)).await;
 }

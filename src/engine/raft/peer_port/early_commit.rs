@@ -12,6 +12,7 @@ use openraft_rt::AsyncRuntime as _;
 use parking_lot::Mutex;
 
 use crate::{
+    forged,
     membership::parts::Parts,
     runtime::Runtime,
     types::{LogId, TypeConfig, Vote},
@@ -39,10 +40,9 @@ impl EarlyCommit {
         let Some((vote, entry)) = self.0.lock().advance(acknowledged) else { return };
         #[cfg(madsim)]
         ringfence_probes::hit(ringfence_probes::marks::COMMITTED_EARLY);
-        let (parts, entry) = (parts.clone(), Some(entry));
-        let heartbeat = AppendEntriesRequest { vote, prev_log_id: entry, entries: Vec::new(), leader_commit: entry };
+        let parts = parts.clone();
         // The acknowledgement mustn't wait for this. If it fails, the leader's commit follows.
-        Runtime::spawn(async move { drop(parts.append_entries(heartbeat).await) });
+        Runtime::spawn(async move { drop(parts.append_entries(forged::commit(vote, Some(entry))).await) });
     }
 }
 

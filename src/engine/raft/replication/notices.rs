@@ -28,6 +28,7 @@ use ringfence_proto::peer as pb;
 use ringfence_replica::tunable;
 
 use crate::{
+    forged,
     leadership::{eligibility::Eligibility, table::Table},
     majority::has_majorities,
     network::{convert, traffic::InFlight},
@@ -81,8 +82,7 @@ impl Notices {
                 while let Poll::Ready(Some(())) = syncs.poll_next_unpin(context) {}
                 if let Some(entry) = leader.durable(vote, last, to).filter(|entry| told < Some(*entry)) {
                     told = Some(entry);
-                    let notice = Request { vote, prev_log_id: told, entries: Vec::new(), leader_commit: None };
-                    let message = convert::append_request_to(&notice, sender);
+                    let message = convert::append_request_to(&forged::await_sync(vote, told), sender);
                     return Poll::Ready(Some(pb::AppendRequest { is_notice: true, ..message }));
                 }
             }

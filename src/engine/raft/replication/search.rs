@@ -14,6 +14,7 @@ use prost::Message as _;
 use tonic::Status;
 
 use crate::{
+    forged,
     network::{ask, convert, forward::Forwarder, pool::Lane, traffic::transfer_time, within},
     types::{LogId, TypeConfig},
 };
@@ -59,8 +60,7 @@ impl Search {
         let known = match std::mem::replace(self, Self::Begins) {
             Self::Above(known) => known,
             _ if !is_own && last <= leader_commit => {
-                let question = Request { vote, prev_log_id: leader_commit, entries: Vec::new(), leader_commit };
-                match follower.append(&question).await? {
+                match follower.append(&forged::commit(vote, leader_commit)).await? {
                     hinted @ Err(AppendError::Conflict { hint: Some(_), .. }) => {
                         *self = Self::Above(None);
                         return Ok(hinted);
