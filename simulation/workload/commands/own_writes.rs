@@ -8,7 +8,7 @@ use ringfence_core::{
     query::{Range, Select},
 };
 use ringfence_probes::hooks::Happening;
-use ringfence_service::{Freshness, Service, ServiceError, reader::PATIENCE};
+use ringfence_service::{Freshness, Service, ServiceError, proposer::PATIENCE};
 use tokio::time::Instant;
 
 use super::ended;

@@ -1,10 +1,6 @@
-//! The kinds of connections to a member, and the settings that they all share.
-
-use std::time::Duration;
+//! The kinds of connections to a member.
 
 use tonic::{Status, transport::Endpoint};
-
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kind of traffic on a connection. Each lane has its own connection, so that snapshots don't
 /// delay replication, and replication doesn't delay heartbeats.

@@ -51,6 +51,7 @@ pub mod resignation;
 pub mod snapshot;
 #[cfg_attr(madsim, path = "simulated.rs")]
 pub mod sockets;
+pub mod timeouts;
 pub mod traffic;
 pub mod transfers;
 pub mod trouble;

@@ -1,10 +1,6 @@
 //! Connections to other members, opened on first use and then kept.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
@@ -18,6 +14,7 @@ use super::{
     link::asks::CallLink,
     resignation::Resignation,
     sockets::{self, Dialer},
+    timeouts::PROBE_TIMEOUT,
     traffic::Traffic,
     trouble::Troubles,
 };
@@ -25,10 +22,6 @@ use crate::{
     runtime::Runtime,
     storage::{disk_records::DiskRecords, identity::InstanceId},
 };
-
-/// The timeout for probing a port. A live machine refuses a connection to a closed port within one
-/// round trip.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// This build's [`Sender::version`].
 const VERSION: u32 = number(env!("CARGO_PKG_VERSION_MAJOR")) * 1000 + number(env!("CARGO_PKG_VERSION_MINOR"));

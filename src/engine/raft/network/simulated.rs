@@ -7,8 +7,8 @@ use ringfence_link::Port;
 use tonic::{Status, transport::Channel};
 
 use super::{
-    lane::{CONNECT_TIMEOUT, Lane, endpoint},
-    link::SILENCE_MAX,
+    lane::{Lane, endpoint},
+    timeouts::{CONNECT_TIMEOUT, SILENCE_MAX},
 };
 
 pub struct Dialer;

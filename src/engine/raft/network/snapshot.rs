@@ -1,6 +1,6 @@
 //! Sends a snapshot to a member.
 
-use std::{io::Read, sync::Arc, time::Duration};
+use std::{io::Read, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -12,6 +12,7 @@ use tonic::{Request, Status, transport::Channel};
 
 use crate::network::{
     SNAPSHOT_CHUNK_BYTES,
+    timeouts::SNAPSHOT_STALL,
     traffic::{Traffic, transfer_time},
 };
 use crate::{
@@ -21,10 +22,6 @@ use crate::{
     types::Vote,
 };
 
-/// How long a snapshot transfer may go without progress before it is abandoned. This must exceed
-/// the time that the receiver needs to sync and install the snapshot after receiving the last
-/// chunk.
-const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 /// The chunks that may still be on their way when the transport has taken the last one.
 const SNAPSHOT_CHUNKS_BUFFERED: usize = 6;
 

@@ -8,17 +8,9 @@ use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, lookup};
 use tonic::{Status, transport::Channel};
 
 use super::{
-    lane::{CONNECT_TIMEOUT, Lane, endpoint},
-    link::SILENCE_MAX,
+    lane::{Lane, endpoint},
+    timeouts::{BULK_KEEP_ALIVE_TIMEOUT, CONNECT_TIMEOUT, KEEP_ALIVE, SILENCE_MAX, TLS_CONNECT_TIMEOUT},
 };
-
-/// The timeout for opening a TLS connection, which needs two more round trips and signatures.
-const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The keepalive interval of a connection in use.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// The timeout for a keepalive beside a snapshot. The keepalive may wait behind a whole window of
-/// data, which takes 17 s at 2 Mbit/s.
-const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct Dialer {

@@ -6,16 +6,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use parking_lot::Mutex;
 
+use super::timeouts::CATCH_UP_STALL;
 use crate::types::{LogId, Vote};
-
-/// A receiver that acknowledges no entry for this long counts as dead or stuck, and the leader
-/// stops keeping entries for it.
-const CATCH_UP_STALL: Duration = Duration::from_secs(30);
 
 /// The reason for a transfer. A member can get one transfer of each kind at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -28,6 +28,7 @@ use crate::{
     alarms::alarm,
     handle::leading_term,
     membership::{participation::Stage, parts::Parts},
+    network::timeouts::doubling,
     runtime::Runtime,
     storage::{
         backends::Flaw,
@@ -182,13 +183,12 @@ impl Scrubber {
             }
             let evidence = self.report(&flaws).await;
             // The first attempt may fail because it meets further damage.
-            let mut pause = POLL_EVERY / 5;
-            while let Err(error) = self.mend(log.is_some(), evidence.clone()).await {
+            for pause in doubling(POLL_EVERY / 5, RETRY_PAUSE_MAX) {
+                let Err(error) = self.mend(log.is_some(), evidence.clone()).await else { break };
                 note_loss();
                 tracing::warn!(%error, next_try_in = ?pause, "the damaged files can't be written anew yet");
                 self.raise(format!("{}. It can't write them anew yet: {error}. Don't restart it", self.found(&flaws)));
                 Runtime::sleep(pause).await;
-                pause = RETRY_PAUSE_MAX.min(pause * 2);
             }
             self.restore_lock().await;
             tracing::info!("this member has written its damaged files anew, and nothing is lost");

@@ -14,16 +14,13 @@ use tokio::time::Instant;
 use super::Node;
 use crate::{
     assertions::assert_in_tests,
+    network::timeouts::{BACKOFF_MAX, RESEND_PAUSE_MIN, doubling},
     runtime::Runtime,
     storage::state_machine::tickets::{Fate, Issued, Verdict},
     types::{LeaderId, Proposal},
 };
 
 type Forwarded = Result<Vec<Result<Reply, Refusal>>, ForwardError>;
-
-/// The first and the longest pause before a batch is sent again to the same leader.
-const RESEND_PAUSE_MIN: Duration = Duration::from_millis(25);
-const RESEND_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 impl Node {
     /// Appends an entry if this member leads in `term`, and waits until its fate is known.
@@ -116,8 +113,7 @@ impl Node {
         if !matches!(first, Err(ForwardError::Unknown(_))) || !may_copy {
             return first;
         }
-        let mut pause = RESEND_PAUSE_MIN;
-        while Instant::now() + pause < end {
+        for pause in doubling(RESEND_PAUSE_MIN, BACKOFF_MAX).take_while(|pause| Instant::now() + *pause < end) {
             Runtime::sleep(pause).await;
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::BATCH_COPIED);
@@ -126,7 +122,7 @@ impl Node {
                 Ok(replies) => return Ok(replies),
                 #[cfg(madsim)]
                 no @ Err(ForwardError::NotLeader { .. }) if plant!(CopyRefusalCounts) => return no,
-                Err(_) if issued.is_undecided() => pause = (pause * 2).min(RESEND_PAUSE_MAX),
+                Err(_) if issued.is_undecided() => {}
                 Err(_) => break,
             }
         }

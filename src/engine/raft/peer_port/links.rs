@@ -13,7 +13,10 @@ use tonic::Status;
 
 use super::service::PeerService;
 use crate::{
-    network::link::{SILENCE_MAX, asks::answering, end, frames},
+    network::{
+        link::{asks::answering, end, frames},
+        timeouts::SILENCE_MAX,
+    },
     runtime::Runtime,
 };
 

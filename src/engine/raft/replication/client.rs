@@ -31,6 +31,7 @@ use crate::network::{
     ping::passes_large,
     pool::{Lane, Pool},
     snapshot::{is_large, send_snapshot},
+    timeouts::{BACKOFF_MAX, BACKOFF_MIN, doubling},
     transfers::{Kind, Transfers},
     trouble::reason,
     within,
@@ -49,10 +50,6 @@ use crate::{
 };
 
 type RpcError = RPCError<TypeConfig>;
-
-/// openraft's first pause after a stream has failed, or couldn't be opened.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 /// The reply timeouts for which a candidate whose large messages are lost lets others go first.
 /// In that time a stuck leader gives way, and the others elect.
@@ -436,8 +433,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
-        Some(Backoff::new(pauses))
+        Some(Backoff::new(doubling(BACKOFF_MIN, BACKOFF_MAX)))
     }
 }
 

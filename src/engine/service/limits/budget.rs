@@ -23,10 +23,10 @@ use tokio::{
 const CONNECTION_PART: usize = 4;
 /// A connection has stalled if it takes nothing for this long. On a congested link, TCP can leave a
 /// client that reads without a byte for many seconds.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The patience while nearly all of the budget stands still, which congestion doesn't explain. A
 /// message adds the time for which it has been moving, so that a slow reader outlasts frozen ones.
-pub const JAM_PATIENCE: Duration = Duration::from_secs(4);
+pub const JAM_TIMEOUT: Duration = Duration::from_secs(4);
 /// A jam counts for this long, since the messages that replace the aborted ones hide it at first.
 const JAM_LASTS: Duration = Duration::from_secs(10);
 /// How often the budget looks for stalled connections while a message waits.
@@ -186,7 +186,7 @@ impl Ledger {
 
     /// Takes back as many shares of stalled connections as the waiting messages need.
     fn take_back(&mut self) -> Vec<Held> {
-        let still = self.accounts.values().filter(|account| account.is_silent(|_| JAM_PATIENCE));
+        let still = self.accounts.values().filter(|account| account.is_silent(|_| JAM_TIMEOUT));
         if !self.line.is_empty() && still.map(|account| account.used).sum::<usize>() >= self.used - self.used / 8 {
             self.jammed_at = Some(Instant::now());
         } else if self.jammed_at.is_some_and(|at| at.elapsed() >= JAM_LASTS) {
@@ -194,8 +194,8 @@ impl Ledger {
         }
         let is_jammed = self.jammed_at.is_some();
         let patience = |held: &Held| match is_jammed {
-            true => PATIENCE.min(JAM_PATIENCE + (held.moved_at - held.began_at)),
-            false => PATIENCE,
+            true => STALL_TIMEOUT.min(JAM_TIMEOUT + (held.moved_at - held.began_at)),
+            false => STALL_TIMEOUT,
         };
         let mut wanted = 0;
         let mut stalled = Vec::new();
@@ -204,7 +204,7 @@ impl Ledger {
             wanted += if is_in_line { account.next_amount() } else { 0 };
             if account.is_silent(patience) {
                 // A proxy's connection can carry readers behind streams that nobody reads.
-                let blocks_itself = !is_in_line && !account.waiting.is_empty() && account.is_silent(|_| PATIENCE);
+                let blocks_itself = !is_in_line && !account.waiting.is_empty() && account.is_silent(|_| STALL_TIMEOUT);
                 stalled.extend(account.held.iter().map(|(&id, held)| (held.moved_at, id, recipient, blocks_itself)));
             }
         }
@@ -268,7 +268,7 @@ impl Budget {
                 return ledger.end_jam();
             }
             // After a pause of this process, the connections must first get a chance to write.
-            let taken = if slept_at.elapsed() < JAM_PATIENCE / 2 { ledger.take_back() } else { Vec::new() };
+            let taken = if slept_at.elapsed() < JAM_TIMEOUT / 2 { ledger.take_back() } else { Vec::new() };
             // An abort drops its share, which takes the lock.
             drop(ledger);
             for held in taken {

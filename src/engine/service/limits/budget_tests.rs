@@ -12,7 +12,7 @@ use std::{
 use futures::{future::join_all, poll};
 use tokio::time::{sleep, timeout};
 
-use super::budget::{Budget, JAM_PATIENCE, PATIENCE, Recipient, Share};
+use super::budget::{Budget, JAM_TIMEOUT, Recipient, STALL_TIMEOUT, Share};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -55,9 +55,9 @@ async fn a_connection_that_has_its_part_delays_only_itself() {
     let mut more = pin!(budget.take(greedy, 1));
     assert!(poll!(&mut more).is_pending());
     assert!(budget.try_take(connection().await, 75).is_some());
-    read.read(10, PATIENCE - SECOND).await;
+    read.read(10, STALL_TIMEOUT - SECOND).await;
     assert!(poll!(&mut more).is_pending() && !unread.is_aborted(), "the connection moves");
-    timeout(PATIENCE + SECOND, more).await.unwrap();
+    timeout(STALL_TIMEOUT + SECOND, more).await.unwrap();
     assert!(unread.is_aborted());
 }
 
@@ -67,7 +67,7 @@ async fn only_pressure_aborts_and_only_the_longest_stalled() {
     let later = Message::to(connection().await, &budget, 50);
     let longest = Message::to(connection().await, &budget, 50);
     later.read(1, SECOND).await;
-    sleep(100 * PATIENCE).await;
+    sleep(100 * STALL_TIMEOUT).await;
     assert!(!longest.is_aborted());
     timeout(SECOND, budget.take(connection().await, 50)).await.unwrap();
     assert!(longest.is_aborted() && !later.is_aborted());
@@ -80,7 +80,7 @@ async fn a_reader_on_a_congested_link_may_stand_still_while_others_move() {
     let unlucky = Message::to(connection().await, &budget, 80);
     let mut waiting = pin!(budget.take(connection().await, 50));
     assert!(poll!(&mut waiting).is_pending());
-    tokio::join!(lucky.read(100, SECOND), unlucky.read(3, PATIENCE - SECOND));
+    tokio::join!(lucky.read(100, SECOND), unlucky.read(3, STALL_TIMEOUT - SECOND));
     assert!(!lucky.is_aborted() && !unlucky.is_aborted());
 }
 
@@ -91,9 +91,9 @@ async fn a_slow_reader_outlasts_frozen_ones() {
     let frozen = Message::to(connection().await, &budget, 99);
     let mut waiting = pin!(budget.take(connection().await, 100));
     assert!(poll!(&mut waiting).is_pending());
-    slow.read(2, JAM_PATIENCE - SECOND).await;
+    slow.read(2, JAM_TIMEOUT - SECOND).await;
     assert!(frozen.is_aborted());
-    slow.read(10, 2 * JAM_PATIENCE).await;
+    slow.read(10, 2 * JAM_TIMEOUT).await;
     assert!(!slow.is_aborted());
 }
 
@@ -106,7 +106,7 @@ async fn a_newcomer_passes_a_crowd_of_waiters_that_nobody_polls() {
         crowd.push((poll!(&mut waiting), waiting));
     }
     for _ in 0..3 {
-        assert!(timeout(3 * JAM_PATIENCE, budget.take(connection().await, 10)).await.unwrap().build());
+        assert!(timeout(3 * JAM_TIMEOUT, budget.take(connection().await, 10)).await.unwrap().build());
     }
     let reader = connection().await;
     assert!(budget.take(reader, 10).await.send(Box::new(|| ())));
@@ -119,7 +119,7 @@ async fn a_message_that_is_still_being_built_keeps_its_share() {
     let budget = Budget::new(100);
     let share = budget.try_take(connection().await, usize::MAX).unwrap();
     assert!(share.build());
-    assert!(timeout(10 * PATIENCE, budget.take(connection().await, 1)).await.is_err());
+    assert!(timeout(10 * STALL_TIMEOUT, budget.take(connection().await, 1)).await.is_err());
     drop(share);
     assert!(budget.try_take(connection().await, 100).is_some(), "the cancelled wait holds nothing");
 }

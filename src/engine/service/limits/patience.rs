@@ -7,10 +7,21 @@ use std::time::Duration;
 
 use ringfence_consensus::Outage;
 
-/// How long a request waits for a leader. It is long enough for several elections.
+/// How long a request waits for a leader, and a read also for a quorum and for this member to catch
+/// up. It is long enough for several elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 /// A holder needs this much of its lease to notice a cut-off leader, and to renew at the next one.
 const LEASE_FOR_FAILOVER: Duration = Duration::from_secs(2);
+/// The pause after a failed attempt, unless the leader changes sooner.
+pub(crate) const BACK_OFF: Duration = Duration::from_millis(25);
+/// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
+pub(crate) const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
+
+const _: () = {
+    assert!(BACK_OFF.as_millis() < FORWARD_TIME_MIN.as_millis(), "an attempt outlasts the pause before it");
+    assert!(FORWARD_TIME_MIN.as_millis() <= PATIENCE.as_millis(), "a batch's timeout lies between the two");
+    assert!(LEASE_FOR_FAILOVER.as_millis() < PATIENCE.as_millis(), "a request outlasts a failover");
+};
 
 /// The length of an [`Outage`] that a caller sits out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,12 @@
 //! Tracks the batches that one lane has sent under one leadership, and says when the next may go.
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
 use super::{group::Size, queueing::cost};
-use crate::limits::pace::Pace;
+use crate::limits::{pace::Pace, patience::BACK_OFF};
 
-/// The pause before a retry, unless the leader changes sooner.
-pub(super) const BACK_OFF: Duration = Duration::from_millis(25);
 /// A lane sends no further batch while it has this much in flight. That bounds the leader's memory,
 /// and the writes that a renewal may find ahead of it in the log.
 pub const WINDOW: Size = Size { requests: 1024, bytes: 4 << 20, keys: cost::KEYS_IN_FLIGHT };

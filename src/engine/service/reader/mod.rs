@@ -30,7 +30,11 @@ use tokio::{
 };
 
 use crate::{
-    limits::{READS_WAITING_MAX, RETRY_AFTER_MS, pace::Pace},
+    limits::{
+        READS_WAITING_MAX, RETRY_AFTER_MS,
+        pace::Pace,
+        patience::{BACK_OFF, PATIENCE},
+    },
     proposer::{Acknowledged, ConsensusSlot, Patience, Pauses, Proposer},
     telemetry::slow::SlowLog,
 };
@@ -41,11 +45,6 @@ pub use self::{
     errors::ReadError,
     long::{AnswerPermit, LongReads, Size},
 };
-
-/// The total time that a read waits for a leader, a quorum, and this node to catch up.
-pub const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause after a failed attempt, unless the leader changes sooner.
-const BACK_OFF: Duration = Duration::from_millis(25);
 
 /// Waits until reads are fresh enough. Clones share their state.
 #[derive(Clone)]

@@ -9,8 +9,6 @@ pub mod log;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use ringfence_link::Frames;
 use ringfence_proto::peer as pb;
 use tonic::{Code, Status};
@@ -18,10 +16,6 @@ use tonic::{Code, Status};
 use super::convert::{is_disk_full, mark_disk_full};
 
 use super::MESSAGE_BYTES_MAX;
-
-/// The time without traffic after which a connection is closed. Otherwise a connection to a
-/// vanished machine would stay open for ever.
-pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 pub const fn frames<Sent, Come>() -> Frames<Sent, Come> {
     Frames::new(MESSAGE_BYTES_MAX)

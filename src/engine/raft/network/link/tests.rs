@@ -95,7 +95,13 @@ fn echo_reply(ask: &pb::LinkAsk) -> pb::LinkReply {
 
 fn plain(address: &str) -> Port {
     let (connect_timeout, answer_timeout) = (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT);
-    Port { address: address.to_owned(), tls: None, connect_timeout, answer_timeout, silence_max: Some(SILENCE_MAX) }
+    Port {
+        address: address.to_owned(),
+        tls: None,
+        connect_timeout,
+        answer_timeout,
+        silence_max: Some(crate::network::timeouts::SILENCE_MAX),
+    }
 }
 
 /// Returns a listener that plays a member's port, and a client for that port.

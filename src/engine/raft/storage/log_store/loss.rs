@@ -20,7 +20,7 @@ use crate::runtime::Runtime;
 
 /// Most mendings take far less, and a refusal would cost a further election. After this time the
 /// member refuses Raft's messages, and neither stands nor leads.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MENDING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time during which a restart wouldn't find the log.
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl Loss {
     }
 
     fn patience_left(&self) -> Option<Duration> {
-        self.since.lock().map(|since| PATIENCE.saturating_sub(since.elapsed()))
+        self.since.lock().map(|since| MENDING_TIMEOUT.saturating_sub(since.elapsed()))
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
         assert!(answer.await);
 
         loss.begin();
-        tokio::time::advance(PATIENCE).await;
+        tokio::time::advance(MENDING_TIMEOUT).await;
         loss.begin();
         assert!(loss.is_lasting());
         assert_eq!(loss.is_mended_in_time().now_or_never(), Some(false));

@@ -32,7 +32,7 @@ use crate::{
 
 /// How long a damaged member waits without news of a barrier. The other members may be starting
 /// too, as after a power cut.
-const PATIENCE: Duration = Duration::from_secs(20);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The room that a new log needs at first.
 pub const LOG_BYTES: u64 = 8 << 20;
 
@@ -95,7 +95,7 @@ impl Repair {
 
     /// Goes on waiting for a leader's snapshot, which may take long to arrive.
     pub fn heard_of_barrier(&self) {
-        self.unless_final(|deadline| *deadline = (Some(Instant::now() + PATIENCE), Refusal::NoBarrier));
+        self.unless_final(|deadline| *deadline = (Some(Instant::now() + BARRIER_TIMEOUT), Refusal::NoBarrier));
     }
 
     /// Judges a leader's offer, whose list of members dates from the entry `voters_since`. After a
@@ -119,7 +119,7 @@ impl Repair {
     pub fn has_failed(&self) -> Option<StartError> {
         let _not_moving = self.moving.try_lock()?;
         let (deadline, refusal) = &mut *self.deadline.lock();
-        let is_late = Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
+        let is_late = Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + BARRIER_TIMEOUT);
         (is_late && self.is_waiting()).then(|| refused(&self.flaw, refusal))
     }
 

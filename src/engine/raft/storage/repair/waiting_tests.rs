@@ -27,7 +27,7 @@ async fn a_refused_offer_names_the_reason_but_a_later_barrier_still_counts() {
         let repair = waiting(directory.path());
         assert_eq!(repair.consider(Some(log_id(2, since)), has_room), Err(refusal.clone()));
         assert!(repair.has_failed().is_none());
-        advance(PATIENCE).await;
+        advance(BARRIER_TIMEOUT).await;
         assert!(repair.has_failed().unwrap().to_string().contains(&refusal.to_string()));
         repair.heard_of_barrier();
         assert!(repair.has_failed().is_none());
@@ -41,9 +41,9 @@ async fn news_of_a_barrier_renew_the_patience() {
     for _ in 0..3 {
         assert!(repair.has_failed().is_none());
         repair.heard_of_barrier();
-        advance(PATIENCE * 3 / 4).await;
+        advance(BARRIER_TIMEOUT * 3 / 4).await;
     }
-    advance(PATIENCE).await;
+    advance(BARRIER_TIMEOUT).await;
     assert!(repair.has_failed().is_some());
 }
 
