@@ -32,8 +32,11 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(policy: &RetryPolicy) -> Self {
-        let min = policy.pause_min.max(Duration::from_millis(1));
-        Self { next: min, min, max: policy.pause_max.max(min) }
+        Self::between(policy.pause_min.max(Duration::from_millis(1)), policy.pause_max)
+    }
+
+    pub(crate) fn between(min: Duration, max: Duration) -> Self {
+        Self { next: min, min, max: max.max(min) }
     }
 
     /// Returns the length of the next pause before jitter, and doubles the length for the following

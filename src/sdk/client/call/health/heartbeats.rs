@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Life, SLOW};
 use crate::{
-    call::{dispatcher::Dispatcher, panics::caught, random::jitter},
+    call::{backoff::Backoff, dispatcher::Dispatcher, panics::caught},
     wire::Address,
 };
 
@@ -72,7 +72,8 @@ impl Dispatcher {
     /// Returns when the member is lost. Each heartbeat gives the time for the next.
     async fn judge(self: &Arc<Self>, address: &Address, heartbeats: mpsc::Receiver<Duration>) {
         let mut heartbeats = pin!(ReceiverStream::new(heartbeats));
-        let (mut within, mut pause) = (FIRST_WITHIN, FIRST_WITHIN);
+        let mut within = FIRST_WITHIN;
+        let mut checks = Backoff::between(2 * FIRST_WITHIN, CHECK_PAUSE_MAX);
         loop {
             let led = self.term_of_leader(address);
             let is_lost = async {
@@ -83,15 +84,15 @@ impl Dispatcher {
                 }
                 self.is_lost(address, Instant::now(), led, Life::Transfer).await
             };
-            (within, pause) = tokio::select! {
+            within = tokio::select! {
                 biased;
-                Some(next_within) = heartbeats.next() => (next_within, FIRST_WITHIN),
+                Some(next_within) = heartbeats.next() => {
+                    checks.reset();
+                    next_within
+                }
                 is_lost = is_lost => match is_lost {
                     true => return,
-                    false => {
-                        let pause = (pause * 2).min(CHECK_PAUSE_MAX);
-                        (jitter(pause), pause)
-                    }
+                    false => checks.pause(),
                 },
             };
         }
@@ -99,7 +100,9 @@ impl Dispatcher {
 
     /// Keeps a stream open, and passes its heartbeats on.
     async fn receive(self: &Arc<Self>, address: &Address, heard: mpsc::Sender<Duration>) {
-        let (record, mut pause, mut count) = (self.record(address), REOPEN_PAUSE_MIN, 0);
+        let record = self.record(address);
+        let mut reopenings = Backoff::between(REOPEN_PAUSE_MIN, REOPEN_PAUSE_MAX);
+        let mut count = 0;
         loop {
             let mut client = ClusterClient::new(self.member(address).channel());
             if let Ok(stream) = client.heartbeats(ClusterHeartbeatsRequest {}).await {
@@ -113,14 +116,14 @@ impl Dispatcher {
                     }
                     record.note_heartbeat();
                     let _ = heard.send(Duration::from_millis(next_within_ms.into()).min(SILENCE_MAX)).await;
-                    (pause, count) = (REOPEN_PAUSE_MIN, (count + 1) % HEARTBEATS_PER_CHECK);
+                    reopenings.reset();
+                    count = (count + 1) % HEARTBEATS_PER_CHECK;
                     if count == 0 {
                         drop(self.check(address));
                     }
                 }
             }
-            sleep(jitter(pause)).await;
-            pause = (pause * 2).min(REOPEN_PAUSE_MAX);
+            sleep(reopenings.pause()).await;
         }
     }
 }

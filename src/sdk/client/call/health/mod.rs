@@ -21,7 +21,7 @@ use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
 use ringfence_proto::v1::Consistency;
 use tokio::time::{Instant, sleep};
 
-use super::dispatcher::Dispatcher;
+use super::{backoff::Backoff, dispatcher::Dispatcher};
 use crate::wire::Address;
 
 /// A call that has had no answer for this long is slow.
@@ -76,10 +76,9 @@ impl Dispatcher {
         // Few calls get here, so boxing keeps the futures of all others small.
         Box::pin(async {
             let life = if stake == Stake::Nothing { Life::Answers } else { Life::Presumed };
-            let mut pause = SLOW;
+            let mut pauses = Backoff::between(SLOW, PAUSE_MAX);
             while !self.is_lost(address, Instant::now() - SLOW, led, life).await {
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(pauses.ceiling()).await;
             }
             self.rest(address);
             if stake == Stake::Outcome && self.is_awake(address).await {
