@@ -12,12 +12,16 @@ const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// Maximum number of hex digits in a session id.
 const HEX_DIGITS_MAX: usize = 16;
 
-/// Removes surrounding blanks, and the quotes that remain around a value from an environment file.
+/// Removes surrounding blanks and byte-order marks.
+pub fn trim(text: &str) -> &str {
+    text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')
+}
+
+/// Like [`trim`], and removes the quotes that remain around a value from an environment file.
 pub fn bare(text: &str) -> &str {
-    let blank = |letter: char| letter.is_whitespace() || letter == '\u{feff}';
-    let text = text.trim_matches(blank);
+    let text = trim(text);
     let inner = ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote));
-    inner.map_or(text, |inner| inner.trim_matches(blank))
+    inner.map_or(text, trim)
 }
 
 /// Reads `10s`, `1m 30s`, `500ms`, `1.5h`. A bare number means seconds, as for `sleep` and

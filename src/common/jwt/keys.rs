@@ -159,7 +159,7 @@ fn parse_with(contents: &[u8], unsupported: fn(String) -> Result<(), String>) ->
         keys: Vec<Value>,
     }
     let text = ringfence_input::text(contents).unwrap_or_else(|_| String::from_utf8_lossy(contents).into_owned());
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = ringfence_input::values::trim(&text);
     let found: Vec<_> = if text.starts_with('{') {
         let unusable = |error: serde_json::Error| format!("is not a JWKS document, {{\"keys\": […]}}: {error}");
         let Document { keys } = serde_json::from_str(text).map_err(unusable)?;

@@ -119,7 +119,7 @@ fn failure(status: StatusCode, body: &Bytes, secrets: &Secrets) -> String {
 /// becomes a JSON string.
 fn data(headers: &HeaderMap, body: &Bytes, format: Format) -> Result<Option<Data>, String> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
+    let body = str::from_utf8(body).map_or(&body[..], |text| ringfence_input::values::trim(text).as_bytes());
     let is_meant_as_json = kind.to_ascii_lowercase().contains("json") || body.starts_with(b"{");
     match serde_json::from_slice(body) {
         Ok(data) => Ok(data),

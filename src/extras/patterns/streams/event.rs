@@ -58,7 +58,7 @@ impl Event {
     /// JSON is refused later, when the event is appended.
     pub fn new(kind: impl Into<String>, json: impl Display) -> Self {
         let json = json.to_string();
-        let json = json.trim_start_matches('\u{feff}').trim();
+        let json = ringfence_input::values::trim(&json);
         Self { kind: kind.into(), json: if json.is_empty() { "null" } else { json }.to_owned() }
     }
 
@@ -125,7 +125,7 @@ impl RecordedEvent {
         let text = str::from_utf8(&kv.value).ok().filter(|text| !text.contains('\0'));
         let text = text.ok_or_else(|| Error::unreadable(&kv.key, "it is not UTF-8 text"))?;
         let stored: Stored<'_> =
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|why| Error::unreadable(&kv.key, why))?;
+            serde_json::from_str(ringfence_input::values::trim(text)).map_err(|why| Error::unreadable(&kv.key, why))?;
         Ok(Self {
             event: Event { kind: stored.kind, json: stored.data.map_or("null", RawValue::get).to_owned() },
             stream: stream.to_owned(),

@@ -159,8 +159,8 @@ pub struct Parked {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(kv: &KeyValue) -> Result<T> {
-    let json = kv.value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&kv.value);
-    serde_json::from_slice(json).map_err(|why| Error::unreadable(&kv.key, why))
+    let json = str::from_utf8(&kv.value).map_err(|why| Error::unreadable(&kv.key, why))?;
+    serde_json::from_str(ringfence_input::values::trim(json)).map_err(|why| Error::unreadable(&kv.key, why))
 }
 
 /// Refuses an expected version that is so high that the appended versions might not fit into a

@@ -1,8 +1,5 @@
 package ringfence;
 
-import static java.nio.charset.StandardCharsets.UTF_16;
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.FileInputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
@@ -41,8 +38,7 @@ record PasswordFile(String user, Path path) {
       try (var input = new FileInputStream(path.toFile())) {
         bytes = input.readAllBytes();
       }
-      boolean isWide = bytes.length > 1 && (bytes[0] & bytes[1] & 0xfe) == 0xfe;
-      return (isWide ? UTF_16 : UTF_8).newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
+      return TokenFile.charset(bytes).newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
     } catch (CharacterCodingException error) {
       throw new IllegalArgumentException(NOT_TEXT);
     } catch (IOException error) {

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.grpc.Metadata;
 import java.io.IOException;
+import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.TimeUnit;
@@ -34,11 +35,15 @@ final class TokenFile {
         "the TLS settings take the path of a file, not its contents");
     try {
       byte[] bytes = file == null ? new byte[0] : Files.readAllBytes(file);
-      boolean isWide = bytes.length > 0 && (bytes[0] & 0xfe) == 0xfe;
-      return new String(bytes, isWide ? UTF_16 : UTF_8).replaceFirst("^\\x{feff}", "").strip();
+      return new String(bytes, charset(bytes)).replaceFirst("^\\x{feff}", "").strip();
     } catch (IOException error) {
       throw new IllegalArgumentException("can't read " + file + ": " + error, error);
     }
+  }
+
+  /** UTF-16 if the bytes begin with its byte-order mark, and otherwise UTF-8. */
+  static Charset charset(byte[] bytes) {
+    return bytes.length > 1 && (bytes[0] & bytes[1] & 0xfe) == 0xfe ? UTF_16 : UTF_8;
   }
 
   private String read() {

@@ -130,7 +130,7 @@ impl fmt::Debug for Credentials {
 }
 
 fn value(token: &str) -> Option<MetadataValue<Ascii>> {
-    let token = token.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}');
+    let token = ringfence_input::values::trim(token);
     let mut value: MetadataValue<Ascii> = format!("Bearer {token}").parse().ok().filter(|_| !token.is_empty())?;
     value.set_sensitive(true);
     Some(value)

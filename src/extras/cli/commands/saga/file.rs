@@ -20,7 +20,7 @@ pub fn text(file: &Path) -> Result<String, Failure> {
 /// Reads JSON from a file or an argument. Without either, the data is `null`.
 pub fn json(file: Option<&Path>, argument: Option<&str>) -> Result<Box<RawValue>, Failure> {
     let text = file.map_or_else(|| Ok(argument.unwrap_or("null").to_owned()), text)?;
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+    serde_json::from_str(ringfence_input::values::trim(&text)).map_err(|error| {
         Failure::usage(format!("the data is not JSON: {error}"))
             .next(r#"write it like '{"item":"tea"}', with straight quotes, or name a file with --file"#)
     })
