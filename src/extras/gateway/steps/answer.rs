@@ -52,12 +52,16 @@ where
 {
     let (head, body) = response.into_parts();
     if let Some(why) = head.headers.get("ringfence-refused") {
-        let why =
-            if why.is_empty() { "no reason given".to_owned() } else { secrets.hide(&header_text(why.as_bytes())) };
+        let why = if why.is_empty() {
+            "no reason given".to_owned()
+        } else {
+            secrets.hide(&String::from_utf8_lossy(why.as_bytes()))
+        };
         return Err(if is_undo { Setback::Failed(format!("refused the undo: {why}")) } else { Setback::Refused(why) });
     }
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map(|body| body.to_bytes());
-    let (status, location) = (head.status, head.headers.get(LOCATION).map(|it| header_text(it.as_bytes())));
+    let (status, location) =
+        (head.status, head.headers.get(LOCATION).map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()));
     // The step's `done` statuses don't apply to polls: a poll's 404 means that the job is unknown,
     // not that the job is done.
     let is_listed = call.done.contains(&status.as_u16()) && !is_poll;
@@ -94,12 +98,6 @@ pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         // machine's.
         Err(_) => date(RETRY_AFTER)?.duration_since(date(DATE).unwrap_or_else(SystemTime::now)).ok(),
     }
-}
-
-/// Decodes a header as UTF-8, or else as Latin-1. Go and Rust send UTF-8; Python, Node and Java
-/// send Latin-1.
-fn header_text(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect())
 }
 
 fn failure(status: StatusCode, body: &Bytes, secrets: &Secrets) -> String {
