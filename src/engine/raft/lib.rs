@@ -47,6 +47,7 @@ pub mod types;
 pub use errors::{BootstrapError, StartError};
 pub use failure::{ECHOING_TARGETS, Ending, Failure, NO_ECHO, Stop};
 pub use node::Node;
+pub use ringfence_replica::raft_thread;
 pub use settings::{DataPlace, NodeSettings};
 pub use storage::backends::memory::MemoryDisk;
 pub use storage::growth::Scaling;

@@ -3,10 +3,11 @@
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
 //! see each entry once, in order. The crate also has the helpers that both raft and the service
-//! need: the server's [stop signal](Stopping), [`spawn()`], [`blocking()`], [`tunable()`] and
-//! [`wall_ms()`].
+//! need: the server's [stop signal](Stopping), [`spawn()`], [`raft_thread`], [`blocking()`],
+//! [`tunable()`] and [`wall_ms()`].
 
 mod blocking;
+pub mod raft_thread;
 mod replica;
 mod spawn;
 mod tunable;

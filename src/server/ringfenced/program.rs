@@ -16,7 +16,7 @@ use ringfence_raft::{
     Stop, check,
     disk::Expected,
     free_space::{enough, free_bytes, lacks_inodes},
-    reclaim,
+    raft_thread, reclaim,
 };
 use ringfence_server::{
     config::{
@@ -27,7 +27,7 @@ use ringfence_server::{
     server::{Server, StartError},
 };
 use tokio::{
-    runtime::Builder,
+    runtime::{Builder, Runtime},
     signal::unix::{Signal, SignalKind, signal},
     sync::mpsc,
     time::timeout,
@@ -84,8 +84,8 @@ pub fn main() -> ExitCode {
     }
     let collector = logs::start(&loaded.settings);
     open_files::raise_limit();
-    let runtime = match Builder::new_multi_thread().worker_threads(threads::workers()).enable_all().build() {
-        Ok(runtime) => runtime,
+    let (runtime, raft) = match start_threads() {
+        Ok(runtimes) => runtimes,
         Err(error) => {
             report_error(&loaded.settings, &format!("threads can't be started: {error}"));
             return ExitCode::from(CANNOT_START);
@@ -100,9 +100,17 @@ pub fn main() -> ExitCode {
         }
     });
     // Use a timeout, so that a task that never ends can't keep the process from exiting.
-    runtime.shutdown_timeout(Duration::from_millis(200));
+    for runtime in raft.into_iter().chain([runtime]) {
+        runtime.shutdown_timeout(Duration::from_millis(200));
+    }
     drop(loaded);
     code
+}
+
+/// Starts the workers, and Raft's own thread if there are several.
+fn start_threads() -> std::io::Result<(Runtime, Option<Runtime>)> {
+    let workers = Builder::new_multi_thread().worker_threads(threads::workers()).enable_all().build()?;
+    Ok((workers, (threads::workers() > 1).then(raft_thread::start).transpose()?))
 }
 
 /// Returns a channel that gets one message when standard input ends. If `is_watched` is false, the

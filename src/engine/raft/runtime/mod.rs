@@ -23,7 +23,7 @@ use std::{
 use openraft_rt::{
     AsyncRuntime, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Mutex, Oneshot, OneshotSender, TryRecvError,
 };
-use ringfence_replica::blocking;
+use ringfence_replica::{blocking, raft_thread};
 use tokio::sync::mpsc::{Sender, WeakSender};
 
 /// openraft's async runtime: tokio, or madsim in simulation.
@@ -71,7 +71,7 @@ impl AsyncRuntime for Runtime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        ringfence_replica::spawn(future)
+        raft_thread::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

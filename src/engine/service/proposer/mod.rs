@@ -110,8 +110,9 @@ impl Proposer {
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(&node);
         for kind in queueing::lanes::Kind::ALL {
-            ringfence_replica::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
+            ringfence_replica::raft_thread::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
         }
+        // On another thread than `apply`, this task can tell a slow entry from a pause.
         ringfence_replica::spawn(leader::run(self.inner.clone(), node));
         ringfence_replica::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
         let inner = self.inner.clone();

@@ -227,7 +227,8 @@ async fn start_node(settings: &Settings, replica: &Arc<Replica>, forwarded: Forw
     let joins = settings.join || settings.members.is_empty();
     let peers_are_own_user = settings.peer_audience() != Audience::Everybody;
     let node_settings = NodeSettings { joins, peers_are_own_user, ..settings.node.clone() };
-    let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
+    let node =
+        ringfence_raft::raft_thread::adopt(Node::start(node_settings, replica.clone(), Arc::new(forwarded))).await?;
     if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
         node.stop().await;
         return Err(error.into());

@@ -80,7 +80,7 @@ impl CallLink {
     /// heartbeat may give up long before the link is ready.
     fn dial(&self) -> Dialling {
         let inner = self.inner.clone();
-        let dialled = tokio::spawn(async move {
+        let dialled = Runtime::spawn(async move {
             let wire = Framed::new(dial(&inner.port, Kind::Asks).await?, frames());
             let (calling, calls) = mpsc::channel(OPEN_MAX);
             let mut end = CallerEnd { wire, calls, in_flight: HashMap::new(), last: 0 };
