@@ -67,6 +67,37 @@ export async function aRefusedWriteNamesTheWrite() {
   await leave(member);
 }
 
+export async function aWriterEditsAKeyOnAnotherUsersSession() {
+  const member = await signedInWith("--read * --write shop/*", "keys/shop%2Fowner");
+  const headers = {
+    Authorization: `Bearer ${member.ringfence("login alice --out -").trim()}`,
+    Accept: "application/json",
+  };
+  const asAlice = async (method, path, body) =>
+    (await fetch(`${member.base}/v1/${path}`, { method, body, headers })).json();
+  const { session } = await asAlice("POST", "sessions?ttl=1h");
+  const stored = () => asAlice("GET", "kv/shop/owner").then((key) => [key.value, key.session]);
+  await asAlice("PUT", `kv/shop/owner?session=${session}`, "web-1");
+  await button("Edit").press("Enter");
+  await dialog.getByLabel("Value").fill("web-2");
+  await confirm("Save as version 2", "Saved version 2");
+  assert.deepEqual(await stored(), ["web-2", session]);
+  await heading("owner version 2");
+  await button("Restore…").press("Enter");
+  await confirm("Restore", "Restored version 1");
+  assert.deepEqual(await stored(), ["web-1", session]);
+
+  await asAlice("DELETE", "kv/shop/owner");
+  await heading("owner deleted");
+  await button("Restore…").first().press("Enter");
+  await button("Restore", dialog).press("Enter");
+  await sees("Only the session's own user may bind a key to it", dialog);
+  await dialog.getByLabel("Restore it as a permanent key").check();
+  await confirm("Restore", "Restored version 3");
+  assert.deepEqual(await stored(), ["web-1", null]);
+  await leave(member);
+}
+
 export async function anEmptyListSpeaksOnlyOfWhatTheRoleSees() {
   const member = await signedInWith("--read shop/*", "locks");
   await sees("No lock that you may see is held. You see shop/.");

@@ -24,6 +24,7 @@ import { aRedisLockKeepsItsExpiry, aRestoredKeyReturnsToItsSession } from "./lif
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import {
   aRefusedWriteNamesTheWrite,
+  aWriterEditsAKeyOnAnotherUsersSession,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   theNextUserOverTlsSeesNothingOfTheLast,
   typedTextOutlivesTheLogin,
@@ -86,6 +87,7 @@ const TESTS = [
   typedTextOutlivesTheLogin,
   theNextUserOverTlsSeesNothingOfTheLast,
   aRefusedWriteNamesTheWrite,
+  aWriterEditsAKeyOnAnotherUsersSession,
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   aRenewalFromBeforeAnOutageIsNotShownAsRecent,
   aRefusalDoesNotEndTheDoubtAboutAnEarlierSave,

@@ -24,10 +24,16 @@ export async function expiryNote(key) {
   return ms === null ? "" : html`<p>The key expires in ${duration(ms)}, and keeps that expiry.</p>`;
 }
 
+/** @param {boolean} isRequired */
+const permanence = (isRequired) =>
+  html`<label class="row"
+    ><input type="checkbox" name="permanent" ?required=${isRequired} />Restore it as a permanent key</label
+  >`;
+
 /** @param {string} why */
 const consent = (why) =>
   html`<p class="warning">${why}</p>
-    <label class="row"><input type="checkbox" name="permanent" required />Restore it as a permanent key</label>`;
+    ${permanence(true)}`;
 
 /**
  * Says how long a deleted key will live once its version `old` is restored.
@@ -39,7 +45,8 @@ export async function revivalNote({ session }) {
   const { sessions } = await read("/v1/browse/sessions", { session });
   const [owner] = sessions;
   return owner
-    ? html`<p>The key ends with its session again, that of ${programOnHost(owner)}.</p>`
+    ? html`<p>The key ends with its session again, that of ${programOnHost(owner)}.</p>
+        ${permanence(false)}`
     : consent(`The session of this version has ended${scope() ? ", or your role may not see it" : ""}.`);
 }
 

@@ -53,13 +53,24 @@ async function findOwn(seen, value) {
  * @param {unknown} error @param {Keyed} key
  */
 function reworded(error, key) {
+  if (error instanceof Refused && error.reason === "SESSION_FOREIGN")
+    return new Refused(403, "Only the session's own user may bind a key to it. You can restore it as a permanent key.");
   if (!(error instanceof Refused) || error.reason !== "FORBIDDEN") return error;
   return new Refused(403, `You may not write ${keyName(key)}. The page needs the rights to write and to read it.`);
 }
 
 /**
- * Writes a value, or deletes the key if there is none. The key keeps its expiry, and is bound to
- * `seen.session`.
+ * Only a session's owner may name it, but every writer may keep it.
+ * @param {Partial<Key>} seen
+ */
+function lifetime(seen) {
+  if (seen.deleted) return { session: seen.session ?? "" };
+  return { keep_session: seen.session ? "true" : "", keep_expiry: mayExpire(seen) ? "true" : "" };
+}
+
+/**
+ * Writes a value, or deletes the key if there is none. The key keeps its expiry and its session.
+ * A deleted key returns with `seen.session`.
  * @param {Partial<Key>} seen The version that the user saw. A new key counts as deleted at the
  *   revision that the page showed.
  * @param {Value} value
@@ -67,8 +78,7 @@ function reworded(error, key) {
  *   After an unknown outcome, it runs once a read has found that version.
  */
 export async function write(seen, value, done) {
-  const lifetime = { session: seen.session ?? "", keep_expiry: mayExpire(seen) && !seen.deleted ? "true" : "" };
-  const path = withQuery(`/v1/kv/${keyId(seen)}`, value === undefined ? {} : lifetime);
+  const path = withQuery(`/v1/kv/${keyId(seen)}`, value === undefined ? {} : lifetime(seen));
   /** @type {Record<string, string>} */
   const condition = seen.deleted ? { "If-None-Match": "*" } : { "If-Match": `"${seen.mod_revision}"` };
   const check = () => findOwn(seen, value).then((own) => own && done(own));
