@@ -47,7 +47,7 @@ import {
   aWriteWithALostAnswerCountsAsSaved,
   textTypedDuringASlowSaveStays,
 } from "./writes.js";
-import { anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
+import { aNodeOffersOnlyWhatWorks, anOperatorEndsAHungZooKeeperHolder } from "./zookeeper.js";
 
 const TESTS = [
   aNewcomerRunsThreeCommands,
@@ -63,6 +63,7 @@ const TESTS = [
   aWatchLosesNothingWhenItBreaks,
   aRedisLockShowsItsRemainingTime,
   anOperatorEndsAHungZooKeeperHolder,
+  aNodeOffersOnlyWhatWorks,
   theReleaseDialogFollowsTheQueue,
   theReleaseDialogNamesEveryNextHolder,
   sharedHoldersCanBeToldApart,

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { audit, button, confirm, link, page, row, sees, visit } from "./browser.js";
+import { audit, button, confirm, heading, link, page, row, sees, visit } from "./browser.js";
 import { ODD, until } from "./members.js";
 
 const CREATE = 1;
@@ -47,4 +47,25 @@ export async function anOperatorEndsAHungZooKeeperHolder({ base, zookeeperPort }
   await audit("zookeeper");
   assert.ok(!next.closed);
   next.end();
+}
+
+export async function aNodeOffersOnlyWhatWorks({ base, zookeeperPort, put }) {
+  const creator = await client(zookeeperPort, [
+    ["/brokers", "all", 0],
+    ["/brokers/1", "web-1", 0],
+  ]);
+  const offers = async (key, title) => {
+    await visit(`${base}/#/keys/${encodeURIComponent(key)}`);
+    await heading(title);
+    return page.getByRole("button", { name: /^(New key|Edit|Delete…|Restore…)$/ }).allInnerTexts();
+  };
+  await put("zkp/plain", "1");
+  assert.deepEqual(await offers("zkp/plain", "plain version 1"), ["New key", "Edit", "Delete…"]);
+  assert.deepEqual(await offers("zk/brokers", "brokers version"), []);
+  assert.deepEqual(await offers("zk/brokers/1", "1 version 1"), ["Delete…"]);
+  await button("Delete…").press("Enter");
+  await sees("Only a ZooKeeper client can create the node again");
+  await confirm("Delete", "Deleted zk/brokers/1");
+  assert.deepEqual(await offers("zk/brokers/1", "1 deleted"), []);
+  creator.end();
 }

@@ -144,6 +144,7 @@ type Overview = {
   leader_since_wall_ms: number | null;
   cluster_name: string;
   temporary: boolean;
+  zookeeper_tree: boolean;
   cluster: { leader: number | null; term: number; revision: number; answered_by: number; members: Member[] };
   counts: { locks: number; sessions: number; keys: number; waiting: number; elections: number };
   queues: LockRow[];

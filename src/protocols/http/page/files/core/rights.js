@@ -9,14 +9,27 @@ export const isAdmin = () => state.user?.may.admin ?? false;
 /** @param {"read" | "write" | "lock"} right */
 export const spans = (right) => state.user?.may[right] ?? [];
 
+/**
+ * Whether the key belongs to ZooKeeper's tree, where other clients can only delete.
+ * @param {string} name
+ */
+export const isNode = (name) => Boolean(state.overview?.zookeeper_tree) && /^zk(\/|$)/.test(name);
+
+/**
+ * A node has an ACL that the page would get around, so it needs the right on all keys.
+ * @param {string} name
+ */
+export const mayDelete = (name) => (isNode(name) ? hasEverywhere("write") : mayWrite(name));
+
 /** @param {string} name */
 export const mayWrite = (name) =>
+  !isNode(name) &&
   spans("write").some(({ prefix, key, from, to }) => {
     if (prefix !== undefined) return name.startsWith(prefix);
     return from === undefined ? name === key : from <= name && (!to || name < to);
   });
 
-/** @param {"read" | "lock"} right */
+/** @param {"read" | "write" | "lock"} right */
 const hasEverywhere = (right) => !state.user || spans(right).some((span) => span.prefix === "");
 
 export const seesAllKeys = () => hasEverywhere("read");

@@ -3,9 +3,13 @@
 import { html } from "../lit/lit-html.js";
 import { keyName } from "../core/format.js";
 import { toBytes } from "../core/place.js";
+import { isNode } from "../core/rights.js";
 import { keyCommand, replaceCommand } from "./key-commands.js";
 import { expiryNote, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 import { write } from "./key-writes.js";
+
+const KEY_RETURNS = "You can restore the value only until the next compaction.";
+const NODE_RETURNS = "Only a ZooKeeper client can create the node again.";
 
 /** @param {Key} old @param {Key} newest @returns {Action} */
 export function restore(old, newest) {
@@ -33,7 +37,7 @@ export function restore(old, newest) {
 /** @param {Key} key @returns {Action} */
 export const remove = (key) => ({
   title: `Delete ${keyName(key)}?`,
-  body: html`<p>Watchers see the deletion at once. You can restore the value only until the next compaction.</p>`,
+  body: html`<p>Watchers see the deletion at once. ${isNode(key.key ?? "") ? NODE_RETURNS : KEY_RETURNS}</p>`,
   verb: "Delete",
   command: () => keyCommand("kv delete", key),
   send: () => write(key, undefined, () => `Deleted ${keyName(key)}`),

@@ -3,7 +3,7 @@
 import { html } from "../lit/lit-html.js";
 import { number, shown } from "../core/format.js";
 import { decode, href } from "../core/place.js";
-import { mayWrite } from "../core/rights.js";
+import { isNode, mayDelete, mayWrite } from "../core/rights.js";
 import { actionButton } from "../ui/action.js";
 import { copyButton } from "../ui/copy.js";
 import { table } from "../ui/table.js";
@@ -12,8 +12,11 @@ import { versionSummary, versionValue } from "../ui/value.js";
 import { remove, restore } from "./key-actions.js";
 import { edit } from "./key-editor.js";
 
-/** @param {KeyHistory} history @param {Place} place */
-export function keyPanel({ versions, more }, place) {
+/**
+ * @param {KeyHistory} history @param {Place} place
+ * @param {boolean} hasChildren The key is a node with children, which can't be deleted.
+ */
+export function keyPanel({ versions, more }, place, hasChildren) {
   const name = decode(place.name);
   const title = shown(name.split("/").at(-1) || name);
   const { revision } = place.params;
@@ -25,19 +28,21 @@ export function keyPanel({ versions, more }, place) {
       <h2>${title}</h2>
       ${empty("There is no such key.")}
     </section>`;
-  const isWritable = mayWrite(name) && !versions.some((key) => key.claim);
+  const isClaim = versions.some((key) => key.claim);
+  const isWritable = mayWrite(name) && !isClaim;
   const tools = [
-    newest.value === undefined ? "" : actionButton("Edit", () => edit(newest)),
-    actionButton("Delete…", () => remove(newest)),
+    isWritable && newest.value !== undefined ? actionButton("Edit", () => edit(newest)) : "",
+    mayDelete(name) && !isClaim && !hasChildren ? actionButton("Delete…", () => remove(newest)) : "",
   ];
   return html`<section class="key">
     <div class="row">
       <h2 class="grow">
         ${title}${chosen && beside(chosen.deleted ? "deleted" : `version ${number(chosen.version)}`)}
       </h2>
-      ${isWritable && !at && !newest.deleted ? tools : ""}
+      ${!at && !newest.deleted ? tools : ""}
     </div>
     ${chosen ? "" : unlisted(revision ?? "", more)} ${!chosen || chosen.deleted ? "" : value(chosen, versions[at + 1])}
+    ${isNode(name) ? html`<p><small>Only ZooKeeper's clients can write this node.</small></p>` : ""}
     <h3>Versions</h3>
     ${versionList(versions, chosen, isWritable ? newest : undefined, place)}
     ${more ? html`<small>Older versions: <code>ringfence kv history</code></small>` : ""}

@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { counted, duration, keyName, number, shown, size } from "../core/format.js";
 import { decode, encode, filtered, href, keyId } from "../core/place.js";
-import { seesAllKeys, spans } from "../core/rights.js";
+import { isNode, seesAllKeys, spans } from "../core/rights.js";
 import { now, reload, state } from "../core/state.js";
 import { actionButton } from "../ui/action.js";
 import { LIMIT, searchField } from "../ui/filters.js";
@@ -14,7 +14,7 @@ import { ago, beside, heading, link, pulse } from "../ui/text.js";
 import { create } from "./key-editor.js";
 import { keyPanel } from "./key.js";
 
-/** @typedef {[KeyList, KeyHistory | undefined]} Data */
+/** @typedef {[KeyList, KeyHistory | undefined, KeyList | undefined]} Data */
 
 const VERSIONS = 20;
 /** A change keeps its mark for this long. */
@@ -42,13 +42,14 @@ export function load(place) {
   return Promise.all([
     read(`/v1/browse/keys?limit=${LIMIT}${prefix}${after}`, { claims: params.claims }),
     name ? read(`/v1/kv/${name}?stale&history`, { limit: VERSIONS }) : undefined,
+    isNode(decode(name)) ? read(`/v1/browse/keys?limit=1&prefix=${name}%2F`) : undefined,
   ]);
 }
 
 /** @param {Data} data @param {Place} place */
 export function view(data, place) {
   if (isWatching || onScreen?.visit !== state.visit) onScreen = { visit: state.visit, data };
-  const [list, history] = onScreen.data;
+  const [list, history, children] = onScreen.data;
   const { claims, after } = place.params;
   const next = /[?&]after=([^&]*)/.exec(list.next ?? "")?.[1];
   return html`${head(list, place)}
@@ -65,7 +66,7 @@ export function view(data, place) {
           ${next && link(href({ ...place, encoded: { ...place.encoded, after: next } }), "Next")}
         </p>
       </div>
-      ${history && keyPanel(history, place)}
+      ${history && keyPanel(history, place, Boolean(children?.keys.length || children?.folders.length))}
     </div>`;
 }
 
@@ -89,7 +90,9 @@ function head({ folders, keys, next }, place) {
     count: `${counted(folders.length, "folder")}, ${counted(keys.length, "key")}${next || place.params.after ? " on this page" : ""}`,
     tools: [
       html`<button @click=${toggle}>${isWatching ? [pulse, "Watching"] : "Paused"}</button>`,
-      spans("write").length ? actionButton("New key", () => create(decode(folder)), "primary") : "",
+      spans("write").length && !isNode(decode(folder))
+        ? actionButton("New key", () => create(decode(folder)), "primary")
+        : "",
     ],
   });
 }
