@@ -44,3 +44,43 @@ export async function theFinderLeadsToALostLockAndADeletedKey({ base, put, send,
   await sees("by an anonymous client from 127.0.0.1", row("deleted"));
   await audit("deleted-key");
 }
+
+export async function theHistoryMatchesLikeTheListOfLocks({ base, send, session, acquire }) {
+  const { token } = await acquire("tenants/7/vacuum", await session("janitor", "db-2"), "weekly sweep");
+  await send("DELETE", `locks/tenants/7/vacuum?token=${token}`);
+  for (const part of ["VACU", "anitor", "db-2", "sweep"]) {
+    await visit(`${base}/#/locks?q=${part}`);
+    await link("Look for it in the history").press("Enter");
+    await heading("History");
+    assert.deepEqual(await page.locator("tbody a").allInnerTexts(), ["tenants/7/vacuum"]);
+    await sees(/^lost/, row("vacuum"));
+  }
+}
+
+export async function anExactNameComesFirst({ base, put, send, session, acquire }) {
+  const owner = await session("planner", "db-3");
+  const around = (name) => [..."abcdef"].map((letter) => `${letter}/${name}`);
+  for (const name of [...around("zeta"), "zeta", ...around("omega")]) await acquire(name, owner);
+  for (const name of [...around("omega").map((name) => `${name}-key`), "omega"]) await put(name, "1");
+  for (const name of ["sigma", ...around("sigma")]) {
+    const { token } = await acquire(name, owner);
+    await send("DELETE", `locks/${name}?token=${token}`);
+  }
+  for (const name of [...around("theta"), "theta"]) {
+    await put(name, "1");
+    await send("DELETE", `kv/${name}`);
+  }
+  await visit(`${base}/#/locks?q=zeta`);
+  await link("a/zeta").waitFor();
+  assert.equal(await page.locator("tbody a").first().innerText(), "zeta");
+  for (const [text, place] of [
+    ["ZETA", "locks/zeta"],
+    ["omega", "keys/omega"],
+    ["sigma", "locks/sigma"],
+    ["theta", "keys/theta"],
+  ]) {
+    await find(text, /^\d+ results$/);
+    await page.waitForURL(`${base}/#/${place}`);
+  }
+  await send("DELETE", `sessions/${owner}`);
+}

@@ -12,7 +12,12 @@ import {
   typedTextIsDroppedOnlyAfterAQuestion,
 } from "./dialogs.js";
 import { thePageOutlivesItsMember } from "./failures.js";
-import { theFinderLeadsToALostLockAndADeletedKey, theHistoryShowsEachAttemptOfAJob } from "./history.js";
+import {
+  anExactNameComesFirst,
+  theFinderLeadsToALostLockAndADeletedKey,
+  theHistoryMatchesLikeTheListOfLocks,
+  theHistoryShowsEachAttemptOfAJob,
+} from "./history.js";
 import { sharedHoldersCanBeToldApart, theReleaseDialogNamesEveryNextHolder } from "./holders.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import {
@@ -82,6 +87,8 @@ const TESTS = [
   joinersShowOnlyOutsideWordsAndEmoji,
   theHistoryShowsEachAttemptOfAJob,
   theFinderLeadsToALostLockAndADeletedKey,
+  theHistoryMatchesLikeTheListOfLocks,
+  anExactNameComesFirst,
   aDurationKeepsItsSecondUnit,
   aFrozenHolderIsNotCalledAlive,
   aNarrowRoleSeesItsPart,

@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
 import { clock, lockName, precise, shown, zone } from "../core/format.js";
 import { filtered, lockId } from "../core/place.js";
-import { LIMIT, searchField, tabs } from "../ui/filters.js";
+import { LIMIT, prefixChip, searchField, tabs } from "../ui/filters.js";
 import { table } from "../ui/table.js";
 import { heading, holderProcess, link, moment, path } from "../ui/text.js";
 
@@ -12,8 +12,8 @@ import { heading, holderProcess, link, moment, path } from "../ui/text.js";
 const OFFSET_MAX = 2000;
 
 /** @param {Place} place */
-export const load = ({ params: { prefix, failed, offset } }) =>
-  read("/v1/browse/history", { prefix, failed, offset, limit: LIMIT });
+export const load = ({ params: { q, prefix, failed, offset } }) =>
+  read("/v1/browse/history", { q, prefix, failed, offset, limit: LIMIT });
 
 /** @param {Hold} hold */
 export const explained = ({ lost, outcome, explanation }) =>
@@ -30,7 +30,8 @@ export function view({ holds, more, since_wall_ms }, { params }) {
       detail: `Outcomes and lost holds since ${clock(since_wall_ms)}, ${zone()}`,
       tools: tabs("Kind", [tab("All", ""), tab("Failed or lost", "true")]),
     }),
-    searchField("Start of a name", "such as nightly/", "prefix"),
+    searchField("Search the history", "finds it anywhere in a name, a holder or a note"),
+    prefixChip(params.prefix),
     table({
       label: "Ended holds",
       rows: holds,
@@ -40,7 +41,7 @@ export function view({ holds, more, since_wall_ms }, { params }) {
         {
           head: "Lock",
           kind: "top",
-          cell: (hold) => html`<a href="#/locks/${lockId(hold)}">${path(lockName(hold))}</a>`,
+          cell: (hold) => html`<a href="#/locks/${lockId(hold)}">${path(lockName(hold), params.q)}</a>`,
         },
         { head: "Began", kind: "quiet below-end", width: 150, cell: (hold) => moment(hold.from_wall_ms, true) },
         { head: "Holder", kind: "wrap", cell: holderProcess },

@@ -140,7 +140,9 @@ function entries({ folders, keys }, place) {
     rows,
     key: (row) => row.id,
     selected: place.name,
-    empty: seesAllKeys() ? "There is no key here." : "There is no key here that you may see.",
+    empty: place.params.q
+      ? "No name here begins like that. Ctrl K finds any part of a name."
+      : `There is no key here${seesAllKeys() ? "" : " that you may see"}.`,
     columns: [
       { head: "Name", kind: "top", width: "34%", cell: (row) => html`<a href=${row.href}>${row.name}</a>` },
       { head: "Value", kind: "below clip", cell: (row) => row.value },

@@ -5,7 +5,7 @@ import { read } from "../core/api.js";
 import { lockName, number, shown } from "../core/format.js";
 import { filtered, lockId } from "../core/place.js";
 import { scope, seesAllLocks } from "../core/rights.js";
-import { LIMIT, chips, hostChips, pager, searchField, tabs } from "../ui/filters.js";
+import { LIMIT, hostChips, pager, prefixChip, searchField, tabs } from "../ui/filters.js";
 import { queueTone } from "../ui/problems.js";
 import { table } from "../ui/table.js";
 import { heading, holder, link, marked, path, since } from "../ui/text.js";
@@ -36,7 +36,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
       ]),
     }),
     searchField("Search locks", "finds it anywhere in a name, a holder or a note"),
-    prefix && chips("Prefix", [{ label: `${shown(prefix)} ×`, href: filtered({ prefix: "" }), current: true }]),
+    prefixChip(prefix),
     hostChips(hosts, host),
     table({
       label: "Locks",
@@ -65,7 +65,7 @@ export function view({ locks, total, found, counts, hosts, redis, hasNodes }, pl
 
 /** @param {string} q */
 const noMatch = (q) =>
-  html`No lock matches. ${link(`#/history?prefix=${encodeURIComponent(q.trim())}`, "Look for it in the history")}`;
+  html`No lock matches. ${link(`#/history?q=${encodeURIComponent(q.trim())}`, "Look for it in the history")}`;
 
 /** @param {boolean} hasForeignLocks */
 function noLocks(hasForeignLocks) {

@@ -11,63 +11,81 @@ import { TYPING_MS } from "../ui/filters.js";
 import { icon } from "../ui/icons.js";
 import { beside, marked, path, whereabouts } from "../ui/text.js";
 
-/** @typedef {{group: string, href: string, text: unknown, aside: string}} Result */
+/** @typedef {{group: string, name: string, href: string, text: unknown, aside: string}} Result */
 
-const GROUPS = /** @type {const} */ ([
-  ["Hosts", "cluster"],
-  ["Locks", "locks"],
-  ["Keys", "key"],
-  ["Sessions", "sessions"],
-  ["Past locks", "locks"],
-  ["Deleted keys", "key"],
-]);
+/** @type {Record<string, Parameters<typeof icon>[0]>} */
+const ICONS = {
+  Hosts: "cluster",
+  Locks: "locks",
+  Keys: "key",
+  Sessions: "sessions",
+  "Past locks": "locks",
+  "Deleted keys": "key",
+};
 const INVITATION = "Type any part of a lock, a key, a program or a host.";
 
 /** @param {Matches} matches @param {string} q @returns {Result[]} */
 const toResults = ({ hosts, locks, keys, sessions, past_locks, deleted_keys }, q) => [
   ...hosts.map(({ host, holds, waits }) => ({
     group: "Hosts",
+    name: host,
     href: `#/${holds + waits ? "locks" : "sessions"}?host=${encodeURIComponent(host)}`,
     text: marked(shown(host), q),
     aside: `holds ${counted(holds, "lock")}, waits for ${number(waits)}`,
   })),
   ...locks.map((lock) => ({
     group: "Locks",
+    name: lockName(lock),
     href: `#/locks/${lockId(lock)}`,
     text: [path(lockName(lock), q), beside(marked(programOnHost(lock.holder), q))],
     aside: age(lock.holder.granted_wall_ms),
   })),
   ...keys.map((key) => ({
     group: "Keys",
+    name: keyName(key),
     href: `#/keys/${keyId(key)}`,
     text: [path(keyName(key), q), expiry(key)],
     aside: preview(key),
   })),
   ...sessions.map((session) => ({
     group: "Sessions",
+    name: session.session,
     href: `#/sessions/${session.session}`,
     text: [marked(program(session), q), beside(marked(whereabouts(session), q))],
     aside: counted(session.holds, "lock"),
   })),
   ...past_locks.map((hold) => ({
     group: "Past locks",
+    name: lockName(hold),
     href: `#/locks/${lockId(hold)}`,
     text: [path(lockName(hold), q), beside(programOnHost(hold))],
     aside: `${hold.lost ? "lost" : (hold.outcome ?? "released")} ${age(hold.to_wall_ms)} ago`,
   })),
   ...deleted_keys.map((key) => ({
     group: "Deleted keys",
+    name: keyName(key),
     href: `#/keys/${keyId(key)}`,
     text: path(keyName(key), q),
     aside: `deleted ${age(key.deleted_wall_ms)} ago`,
   })),
 ];
 
+/**
+ * The member puts an exact name first in its group. This puts that group first.
+ * @param {Result[]} results @param {string} q
+ */
+function exactFirst(results, q) {
+  const exact = results.filter(({ name }) => name.toLowerCase() === q.trim().toLowerCase());
+  /** @param {Result} result */
+  const rank = ({ group }) => Number(!exact.some((other) => other.group === group));
+  return results.toSorted((one, other) => rank(one) - rank(other));
+}
+
 /** @param {string} q @returns {Promise<{results: Result[], message: string}>} */
 async function search(q) {
   if (!q.trim()) return { results: [], message: INVITATION };
   try {
-    const results = toResults(await read("/v1/search", { q }), q);
+    const results = exactFirst(toResults(await read("/v1/search", { q }), q), q);
     return { results, message: results.length ? counted(results.length, "result") : "Nothing matches." };
   } catch (error) {
     return { results: [], message: error instanceof Refused ? error.message : "The member doesn't answer." };
@@ -76,7 +94,7 @@ async function search(q) {
 
 /** @param {Result[]} results @param {number} chosen */
 const groups = (results, chosen) =>
-  GROUPS.filter(([name]) => results.some(({ group }) => group === name)).map(([name, symbol]) => {
+  [...new Set(results.map(({ group }) => group))].map((name) => {
     /** @param {Result} result @param {number} index */
     const option = ({ group, href, text, aside }, index) =>
       group === name
@@ -88,7 +106,8 @@ const groups = (results, chosen) =>
             aria-selected=${index === chosen}
             href=${href}
             @click=${closeDialogs}
-            >${icon(symbol, "quiet")}<span class="grow clip">${text}</span> <small class="clip">${aside}</small></a
+            >${icon(ICONS[group] ?? "search", "quiet")}<span class="grow clip">${text}</span>
+            <small class="clip">${aside}</small></a
           >`
         : "";
     return html`<div role="group" aria-label=${name}>

@@ -63,6 +63,10 @@ export const chips = (label, choices) =>
     ? html`<nav class="chips row" aria-label=${label}><span class="quiet">${label}</span>${choices.map(choice)}</nav>`
     : "";
 
+/** @param {string | undefined} prefix */
+export const prefixChip = (prefix) =>
+  prefix && chips("Prefix", [{ label: `${shown(prefix)} ×`, href: filtered({ prefix: "" }), current: true }]);
+
 /**
  * The busiest hosts. A click keeps only that host, and a second click shows all again.
  * @param {HostCount[]} all
