@@ -20,6 +20,7 @@ import {
 } from "./history.js";
 import { sharedHoldersCanBeToldApart, theReleaseDialogNamesEveryNextHolder } from "./holders.js";
 import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
+import { aHandOverWarnsOfAHigherPriority, anElectionStaysOneAfterARestart } from "./leaders.js";
 import {
   aDurationKeepsItsSecondUnit,
   aFrozenHolderIsNotCalledAlive,
@@ -99,6 +100,8 @@ const TESTS = [
   anEmptyListSpeaksOnlyOfWhatTheRoleSees,
   aRenewalFromBeforeAnOutageIsNotShownAsRecent,
   aRefusalDoesNotEndTheDoubtAboutAnEarlierSave,
+  aHandOverWarnsOfAHigherPriority,
+  anElectionStaysOneAfterARestart,
   thePageOutlivesItsMember,
 ];
 

@@ -73,6 +73,7 @@ async function startMember(port, words) {
     base,
     send,
     kill: () => child.kill("SIGKILL"),
+    stop: () => child.kill("SIGTERM") && once(child, "exit"),
     /** Kills the member if it runs, and starts it on its data. */
     async restart() {
       if (child.kill("SIGKILL")) await once(child, "exit");
@@ -97,7 +98,8 @@ export async function oneMember() {
   return { ...(await startMember(port, words)), redisPort, zookeeperPort };
 }
 
-export async function threeMembers() {
+/** `settings` gives further lines for the file of a member. */
+export async function threeMembers(settings = () => []) {
   const ports = await freePorts(6);
   const ids = [1, 2, 3];
   const directory = mkdtempSync(join(home, "cluster-"));
@@ -116,6 +118,7 @@ export async function threeMembers() {
         "election_timeout_ms_max = 5000",
         addresses(id, "listen"),
         addresses(id, "address"),
+        ...settings(id),
       ];
       writeFileSync(file, [...own, ...founders].join("\n"));
       return startMember(ports[id - 1], ["--config", file]);

@@ -128,6 +128,7 @@ type MemberHealth = {
   files_checked_wall_ms: number | null;
   damage_findings: number | null;
   damage_repairs: number | null;
+  leader_priority: number | null;
 };
 type Problem = {
   kind: string;

@@ -2,15 +2,29 @@
 
 import { html } from "../lit/lit-html.js";
 import { ask, withQuery } from "../core/api.js";
+import { state } from "../core/state.js";
 import { reasonField } from "../ui/action.js";
 import { command } from "../ui/copy.js";
 import { explain } from "../ui/dialog.js";
+
+/** @param {number} node */
+function priorityHint(node) {
+  const { nodes = [], cluster } = state.overview ?? {};
+  const own = nodes.find(({ id }) => id === node)?.leader_priority ?? Infinity;
+  const voters = nodes.filter(({ id }) => cluster?.members.some((member) => member.id === id && member.voter));
+  const preferred = voters.filter(({ leader_priority }) => (leader_priority ?? 0) > own).map(({ id }) => `node ${id}`);
+  if (!preferred.length) return "";
+  return html`<p class="warning">
+    This won't last. Node ${node} will hand over to ${preferred.join(" or ")}, whose <code>leader_priority</code> is
+    higher.
+  </p>`;
+}
 
 /** @param {number} node @returns {Action} */
 export const makeLeader = (node) => ({
   title: `Make node ${node} the leader?`,
   body: html`<p>The leader hands over. Writes pause briefly, and no session, lock or watch is lost.</p>
-    ${reasonField()}`,
+    ${priorityHint(node)} ${reasonField()}`,
   verb: "Hand over",
   command: () => `ringfence cluster transfer-leader ${node}`,
   async send({ reason }) {
