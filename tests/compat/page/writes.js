@@ -30,6 +30,8 @@ async function leave(way) {
   await visit("about:blank");
   way.close();
   expectFaults(/net::ERR_|status of (412|499|503)/);
+  // A page that has lost its member asks the others, which don't know the way's address.
+  expectFaults(/\/v1\/pulse' from origin .* blocked by CORS/);
 }
 
 const stored = (member, key, value) =>
