@@ -47,7 +47,8 @@ tls:
   # Without it, Helm generates certificates for a new release. An older release, and tools that use
   # `helm template`, need it or settings.trusted_network.
   peerSecret: ""
-  # Requires client certificates from the ca.crt of clientSecret.
+  # Requires client certificates from the ca.crt of clientSecret. To accept them beside passwords,
+  # set settings.client_certificates to optional instead.
   requireClientCertificates: false
   # If they are required, the certificate for the chart's jobs and for `ringfence` in the pods.
   jobSecret: ""

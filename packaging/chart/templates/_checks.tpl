@@ -27,6 +27,11 @@
 {{- if and (or $tls.requireClientCertificates $tls.jobSecret) (not $tls.clientSecret) }}
 {{- fail "Client certificates need tls.clientSecret." }}
 {{- end }}
+{{- with (.Values.settings).client_certificates }}
+{{- if or (ne (toString .) "optional") $tls.requireClientCertificates (not $tls.clientSecret) }}
+{{- fail "For optional client certificates, set settings.client_certificates=optional and tls.clientSecret. For required ones, set only tls.requireClientCertificates." }}
+{{- end }}
+{{- end }}
 {{- if and $tls.requireClientCertificates (or .Values.roles.adminSecret .Values.backup.claim) (not $tls.jobSecret) }}
 {{- fail "The jobs for roles and backups need a client certificate. Name its Secret in tls.jobSecret." }}
 {{- end }}

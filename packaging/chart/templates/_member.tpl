@@ -16,7 +16,7 @@
 {{- if $secret }}
 - {name: RINGFENCE_{{ upper $port }}_TLS_CERT, value: /etc/ringfence/{{ $port }}/tls.crt}
 - {name: RINGFENCE_{{ upper $port }}_TLS_KEY, value: /etc/ringfence/{{ $port }}/tls.key}
-{{- if or (eq $port "peer") $.Values.tls.requireClientCertificates }}
+{{- if or (eq $port "peer") $.Values.tls.requireClientCertificates ($.Values.settings).client_certificates }}
 - {name: RINGFENCE_{{ upper $port }}_TLS_CA, value: /etc/ringfence/{{ $port }}/ca.crt}
 {{- end }}
 {{- end }}

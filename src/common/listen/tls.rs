@@ -42,8 +42,13 @@ mod files {
         ///
         /// # Errors
         /// If a file is unreadable or invalid.
-        pub fn for_clients(&self, address: &str, peers: Option<Group>) -> Result<Acceptor, TlsError> {
-            Acceptor::expecting(self.of_client_port(), Expected { host: host(address), peers })
+        pub fn for_clients(
+            &self,
+            address: &str,
+            peers: Option<Group>,
+            needs_certificate: bool,
+        ) -> Result<Acceptor, TlsError> {
+            Acceptor::expecting(self.of_client_port(), Expected { host: host(address), peers }, needs_certificate)
         }
     }
 

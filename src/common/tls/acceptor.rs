@@ -75,15 +75,20 @@ impl Acceptor {
     /// # Errors
     /// The files are unusable, or the group has no certificate of its own.
     pub fn new(group: Group) -> Result<Self, TlsError> {
-        Renewed::new(group, true, config).map(Self::of)
+        Renewed::new(group, true, |material| config(material, true)).map(Self::of)
     }
 
     /// Like [`Acceptor::new`], but keeps its certificate if a renewed one isn't as expected.
+    /// Without `needs_certificate`, a client may present none, but still no invalid one.
     ///
     /// # Errors
     /// As for [`Acceptor::new`].
-    pub fn expecting(group: Group, expected: Expected) -> Result<Self, TlsError> {
-        Ok(Self::of(Renewed::new(group, true, config)?.expecting(expected)))
+    pub fn expecting(group: Group, expected: Expected, needs_certificate: bool) -> Result<Self, TlsError> {
+        let renewed = match needs_certificate {
+            true => Renewed::new(group, true, |material| config(material, true))?,
+            false => Renewed::new(group, true, |material| config(material, false))?,
+        };
+        Ok(Self::of(renewed.expecting(expected)))
     }
 
     fn of(renewed: Renewed<ServerConfig>) -> Self {
@@ -153,14 +158,15 @@ impl Acceptor {
     }
 }
 
-fn config(material: &Material) -> Result<ServerConfig, TlsError> {
+fn config(material: &Material, needs_certificate: bool) -> Result<ServerConfig, TlsError> {
     let form = |why: String| TlsError::Form { file: "the certificate".to_owned(), why };
     let identity = material.identity.clone().ok_or_else(|| form("is missing; a server must have one".to_owned()))?;
     let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| form(error.to_string()))?;
     let builder = match &material.roots {
         Some(roots) => {
-            builder.with_client_cert_verifier(verifiers::of_clients(roots).map_err(|error| form(error.to_string()))?)
+            let verifier = verifiers::of_clients(roots, needs_certificate).map_err(|error| form(error.to_string()))?;
+            builder.with_client_cert_verifier(verifier)
         }
         None => builder.with_no_client_auth(),
     };

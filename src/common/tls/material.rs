@@ -217,7 +217,7 @@ fn verify_as_member(
     };
     let verifier = verifiers::of_servers(roots).map_err(|error| refused(error.to_string()))?;
     verifier.verify_server_cert(own, between, &name, &[], now).map_err(describe)?;
-    let verifier = verifiers::of_clients(roots).map_err(|error| refused(error.to_string()))?;
+    let verifier = verifiers::of_clients(roots, true).map_err(|error| refused(error.to_string()))?;
     verifier.verify_client_cert(own, between, now).map_err(describe)?;
     Ok(())
 }

@@ -50,8 +50,12 @@ pub(crate) fn of_servers(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ServerCer
 }
 
 /// Returns the verifier that a server uses for clients' certificates.
-pub(crate) fn of_clients(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
+pub(crate) fn of_clients(
+    roots: &Arc<RootCertStore>,
+    is_required: bool,
+) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
+    let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider());
+    let verifier = if is_required { builder } else { builder.allow_unauthenticated() }.build()?;
     Ok(Arc::new(RecordingVerifier { verifier, roots: roots.clone() }))
 }
 

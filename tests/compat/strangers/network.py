@@ -28,6 +28,7 @@ class Setup:
     host: str
     has_tls: bool = False
     needs_certificates: bool = False
+    has_optional_certificates: bool = False
     is_trusted: bool = False
 
     def ports(self) -> list[str]:
@@ -76,6 +77,8 @@ class Member:
             flags += ["--client-tls-cert=certs/node1.pem", "--client-tls-key=certs/node1.key"]
         if setup.needs_certificates:
             flags.append("--client-tls-ca=certs/ca.pem")
+        if setup.has_optional_certificates:
+            flags += ["--client-tls-ca=certs/ca.pem", "--client-certificates=optional"]
         if setup.is_trusted:
             flags.append("--trusted-network=all")
         return flags

@@ -18,6 +18,7 @@ SETUPS = (
     PRIVATE,
     Setup("all addresses", "0.0.0.0", has_tls=True),
     Setup("certificates beside plain ports", "0.0.0.0", has_tls=True, needs_certificates=True),
+    Setup("optional certificates", "0.0.0.0", has_tls=True, has_optional_certificates=True),
     TRUSTED,
 )
 

@@ -20,9 +20,14 @@ fn audience(address: SocketAddr, is_trusted: bool) -> Audience {
 }
 
 impl Settings {
+    /// Whether the clients' ports with TLS refuse a caller without a certificate.
+    pub fn requires_certificates(&self) -> bool {
+        !self.has_optional_certificates && self.client_tls.as_ref().is_some_and(|files| files.ca.is_some())
+    }
+
     /// Returns the audience of a port for clients.
     pub fn client_audience(&self, address: SocketAddr, has_tls: bool) -> Audience {
-        let needs_certificate = has_tls && self.client_tls.as_ref().is_some_and(|files| files.ca.is_some());
+        let needs_certificate = has_tls && self.requires_certificates();
         audience(address, needs_certificate || self.trusted_network == TrustedNetwork::All)
     }
 
@@ -86,5 +91,7 @@ mod tests {
         settings.client_tls = files(Some("ca"));
         assert_eq!(audiences(&settings, true).0, Everybody);
         assert_eq!(audiences(&settings, false).0, Machine);
+        settings.has_optional_certificates = true;
+        assert_eq!(audiences(&settings, true).0, Machine);
     }
 }

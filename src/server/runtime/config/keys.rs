@@ -51,6 +51,11 @@ pub const KEYS: &[Key] = &[
         "CA certificates (PEM); if set, clients must present a certificate from one of these CAs",
     ),
     key(
+        "client_certificates",
+        "required|optional",
+        "With client_tls_ca: \"optional\" also accepts clients without a certificate, such as those with passwords",
+    ),
+    key(
         "peer_tls_cert",
         "FILE",
         "Certificate of the peer port (PEM); if set, the port requires TLS. Needs peer_tls_key and peer_tls_ca",

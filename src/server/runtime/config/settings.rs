@@ -45,6 +45,8 @@ pub struct Settings {
     pub client_listen: SocketAddr,
     /// The client port's TLS files, if it uses TLS. Ignored in simulation.
     pub client_tls: Option<TlsFiles>,
+    /// Whether a client may connect without a certificate, although `client_tls` has CAs.
+    pub has_optional_certificates: bool,
     /// The callers that need prove nothing.
     pub trusted_network: TrustedNetwork,
     /// Whether `trusted_network` is `"none"` by choice, and not by default. The operator then
@@ -119,6 +121,7 @@ impl Settings {
             first_revision: None,
             client_listen,
             client_tls: None,
+            has_optional_certificates: false,
             trusted_network: TrustedNetwork::None,
             has_chosen_none: true,
             jwt: None,
@@ -177,6 +180,7 @@ impl Settings {
         let client_address = reader.address("client_address");
         let peer_address = reader.address("peer_address");
         settings.client_tls = reader.tls("client", false);
+        settings.has_optional_certificates = reader.optional_certificates();
         settings.node.peer_tls = reader.tls("peer", true);
         let trusted = reader.parsed("trusted_network", "\"none\", \"peers\" or \"all\"", TrustedNetwork::parse);
         settings.trusted_network = trusted.unwrap_or_default();

@@ -108,6 +108,9 @@ impl Settings {
             let given = keys.into_iter().zip(paths).filter_map(|(key, path)| Some((key, path?)));
             lines.extend(given.map(|(key, path)| (key, quoted(&path.display().to_string()))));
         }
+        if self.has_optional_certificates {
+            lines.push(("client_certificates", quoted("optional")));
+        }
         if let Some(jwt) = &self.jwt {
             lines.extend([
                 ("jwt_keys", quoted(&jwt.keys.display().to_string())),

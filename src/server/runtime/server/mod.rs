@@ -126,7 +126,8 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     #[cfg(not(madsim))]
     let tls = settings.client_tls.as_ref().map(|files| {
         let NodeSettings { client_address, peer_address, peer_tls, .. } = &settings.node;
-        files.for_clients(client_address, peer_tls.as_ref().map(|files| files.of_peer_port(peer_address)))
+        let peers = peer_tls.as_ref().map(|files| files.of_peer_port(peer_address));
+        files.for_clients(client_address, peers, settings.requires_certificates())
     });
     #[cfg(not(madsim))]
     let protocol_tls = tls.transpose()?;

@@ -173,6 +173,21 @@ impl<'a> Reader<'a> {
         Some(TlsFiles { cert: cert?, key: key?, ca })
     }
 
+    /// Reads whether clients' certificates are optional.
+    pub fn optional_certificates(&mut self) -> bool {
+        const KEY: &str = "client_certificates";
+        let is_optional =
+            self.parsed(KEY, "\"required\" or \"optional\"", |text| match text.to_ascii_lowercase().as_str() {
+                "required" => Some(false),
+                "optional" => Some(true),
+                _ => None,
+            });
+        if is_optional.is_some() && self.values.get("client_tls_ca").is_none() {
+            self.bad(KEY, "needs client_tls_ca, which verifies the certificates");
+        }
+        is_optional.unwrap_or_default()
+    }
+
     /// Reads the per-caller limits.
     pub fn most_each(&mut self) -> Most {
         let mut most = |key| self.number(key, 1..=1_000_000, "").and_then(|number| u32::try_from(number).ok());
