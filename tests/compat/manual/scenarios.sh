@@ -226,7 +226,7 @@ roles() {
     ringfence login web --password-file alice.password --out web.token
     quote zookeeper-clients "role put"
     quote zookeeper-clients "user add"
-    ringfence can '' write zk/node
+    ringfence can '(anonymous)' write zk/node
     quote redis-clients "role put"
     ringfence user grant web redis
     ringfence can web write redis/0/x

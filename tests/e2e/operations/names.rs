@@ -54,9 +54,15 @@ async fn an_unset_variable_makes_no_admin_of_every_stranger() {
     let password = write_file(cluster.directory(), "password", "secret");
     cli.text(&words("role put admin --read * --write * --lock * --admin")).await;
     cli.fails(2, &["access", "on", "--admin", "", "--password-file", &password]).await;
-    let added = cli.run(&["user", "add", "", "--role", "admin", "--password-file", &password]).await;
+    let added = cli.run(&["user", "add", "(anonymous)", "--role", "admin", "--password-file", &password]).await;
     assert!(String::from_utf8_lossy(&added.stderr).contains("anonymous user"), "{added:?}");
+    cli.fails(2, &["user", "add", "", "--role", "admin", "--no-password"]).await;
     assert_eq!(cli.objects(&["user", "list"]).await, Vec::<Value>::new());
+
+    cli.text(&words("user add (anonymous) --no-password")).await;
+    cli.fails(2, &["user", "grant", "", "admin"]).await;
+    let anonymous = cli.object(&["user", "list"]).await;
+    assert_eq!((&anonymous["user"], &anonymous["roles"]), (&Value::from(""), &Value::Array(Vec::new())));
 }
 
 #[tokio::test]

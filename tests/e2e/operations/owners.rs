@@ -62,7 +62,7 @@ async fn a_reader_neither_renews_nor_closes_the_session_of_another() {
     let cluster = TestCluster::start(1).await;
     let from_before = [open(&cluster, "").await, grant(&cluster, "").await];
     let admin = roles_on(&cluster, &[("reader", READER), ("app", APP)]).await;
-    admin.text(&["user", "add", "", "--role", "app", "--no-password"]).await;
+    admin.text(&["user", "add", "(anonymous)", "--role", "app", "--no-password"]).await;
     let machine = std::fs::read_to_string(cluster.node(1).data().join(".machine-token")).unwrap();
     let machine = machine.trim();
     let (reader, app) = (token(&cluster, "reader", "secret").await, token(&cluster, "app", "secret").await);

@@ -40,7 +40,7 @@ async fn holders_in_all_five_protocols_keep_their_locks() {
     let builder = TestCluster::steady(1).redis().zookeeper().setting("zookeeper_timeout_ms_max", 120_000);
     let cluster = TestCluster::of(builder.setting("zookeeper_sasl_jaas", write_jaas(files.path(), "secret"))).await;
     let admin = roles_on(&cluster, &[("app", APP)]).await;
-    admin.text(&["user", "add", "", "--role", "app", "--no-password"]).await;
+    admin.text(&["user", "add", "(anonymous)", "--role", "app", "--no-password"]).await;
     let (file, old) = (write_file(files.path(), "password", "secret"), token(&cluster, "app", "secret").await);
 
     let client = Client::builder(cluster.endpoints()).credentials(Credentials::password_file("app", &file));

@@ -39,7 +39,7 @@ fn unreadable() -> Vec<Acl> {
 
 async fn grant_anonymous(admin: &Cli, keys: &str) {
     admin.text(&["role", "put", "zookeeper", "--read", keys, "--write", keys]).await;
-    admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    admin.text(&["user", "add", "(anonymous)", "--role", "zookeeper", "--no-password"]).await;
 }
 
 #[tokio::test]

@@ -115,7 +115,7 @@ async fn only_an_admin_sets_an_acl_from_outside() {
     zk.all([lost("/a"), lost("/a/b"), lost("/a/b/c"), lost("/a-")]).await;
     let admin = roles_on(&cluster, &[]).await;
     admin.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
-    admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    admin.text(&["user", "add", "(anonymous)", "--role", "zookeeper", "--no-password"]).await;
     let repair = |path, flags: &[&'static str]| [&["zookeeper", "set-acl", path, "world:anyone:r"], flags].concat();
     let reads = || ["/a", "/a/b", "/a/b/c", "/a-"].map(|path| get(path, false));
 

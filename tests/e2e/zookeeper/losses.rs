@@ -71,7 +71,7 @@ async fn only_an_admin_closes_a_session_and_only_a_reader_sees_its_nodes() {
     let cluster = TestCluster::of(cluster(1)).await;
     let alice = roles_on(&cluster, &[("bob", &["--lock", "zk/*"])]).await;
     alice.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
-    alice.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    alice.text(&["user", "add", "(anonymous)", "--role", "zookeeper", "--no-password"]).await;
     let mut holder = Zk::open(&cluster, 1).await;
     holder.all([create("/job", "", EPHEMERAL)]).await;
     let home = tempfile::tempdir().unwrap();
@@ -93,7 +93,7 @@ async fn the_history_quotes_a_nodes_value_only_to_a_caller_who_may_read_past_acl
     let cluster = TestCluster::of(cluster(1)).await;
     let alice = roles_on(&cluster, &[("bob", &["--read", "zk/*"])]).await;
     alice.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
-    alice.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    alice.text(&["user", "add", "(anonymous)", "--role", "zookeeper", "--no-password"]).await;
     let mut holder = Zk::open(&cluster, 1).await;
     holder.all([create("/job", "private", EPHEMERAL)]).await;
     alice.text(&["session", "close", &id(&holder)]).await;

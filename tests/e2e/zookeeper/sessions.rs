@@ -142,7 +142,7 @@ async fn roles_restrict_reads_writes_and_events() {
     assert_eq!(zk.codes([get("/", false), create("/a", "", PERSISTENT)]).await, [code::NO_AUTH; 2]);
 
     admin.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
-    admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+    admin.text(&["user", "add", "(anonymous)", "--role", "zookeeper", "--no-password"]).await;
     zk.all([get("/", false), Request::AddWatch { path: "/".into(), mode: watch_mode::RECURSIVE }]).await;
     let invalid = zk.call(Request::Multi(vec![create("/a", "", PERSISTENT), create("/b", "", 99)])).await;
     assert_eq!(invalid, Ok(Response::Multi(vec![Err(code::OK), Err(code::BAD_ARGUMENTS)])));

@@ -8,6 +8,24 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, tls::file};
 
+/// The command line's name for the user that the API calls by the empty name.
+pub const ANONYMOUS: &str = "(anonymous)";
+
+/// Parses a user's name. An unset shell variable must not stand for every stranger.
+fn user_name(text: &str) -> Result<String, String> {
+    match text {
+        "" => Err(format!("the name is empty; for every client without a name, write '{ANONYMOUS}'")),
+        ANONYMOUS => Ok(String::new()),
+        name => Ok(name.to_owned()),
+    }
+}
+
+/// Parses the name of a user to log in as.
+fn own_name(text: &str) -> Result<String, String> {
+    let name = user_name(text).ok().filter(|name| !name.is_empty());
+    name.ok_or_else(|| "give a user's name; the anonymous user can't log in".to_owned())
+}
+
 /// Where to read a password from. A password is never given on the command line, because other
 /// users can read command lines.
 #[derive(Debug, Clone, Args)]
@@ -21,6 +39,7 @@ pub struct PasswordArgs {
 #[derive(Debug, Clone, Args)]
 pub struct LoginArgs {
     /// Name of the user.
+    #[arg(value_parser = own_name)]
     pub name: String,
     #[command(flatten)]
     pub password: PasswordArgs,
@@ -39,7 +58,8 @@ pub struct LoginArgs {
 /// The permission to check.
 #[derive(Debug, Clone, Args)]
 pub struct CanArgs {
-    /// A user, a certificate's name or a token's subject; "" for anonymous clients.
+    /// A user, a certificate's name or a token's subject; '(anonymous)' for clients without a name.
+    #[arg(value_parser = user_name)]
     pub who: String,
     /// The action.
     pub verb: Verb,
@@ -75,7 +95,7 @@ This command first makes you an admin, so you can't lock yourself out. Check oth
     On {
         /// Make this user an admin and log in as that user. Needed if no certificate or token
         /// identifies you.
-        #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        #[arg(long, value_name = "NAME", value_parser = own_name)]
         admin: Option<String>,
         #[command(flatten)]
         password: PasswordArgs,
@@ -104,11 +124,12 @@ Examples:
     /// Add a user.
     #[command(after_help = "\
 Examples:
-  ringfence user add alice --role app                asks for a password
-  ringfence user add web-1 --role app --no-password  a certificate's name, or a token's subject
-  ringfence user add \"\" --role reader --no-password anonymous clients")]
+  ringfence user add alice --role app                           asks for a password
+  ringfence user add web-1 --role app --no-password             a certificate's name, or a token's subject
+  ringfence user add '(anonymous)' --role reader --no-password  every client without a name")]
     Add {
         /// Name of the user.
+        #[arg(value_parser = user_name)]
         name: String,
         /// A role to grant; may be repeated.
         #[arg(long = "role", value_name = "NAME")]
@@ -125,6 +146,7 @@ Examples:
   ringfence user delete alice")]
     Delete {
         /// Name of the user.
+        #[arg(value_parser = user_name)]
         name: String,
     },
     /// Give a user roles.
@@ -133,6 +155,7 @@ Examples:
   ringfence user grant alice reader")]
     Grant {
         /// Name of the user.
+        #[arg(value_parser = user_name)]
         name: String,
         /// The roles to grant.
         #[arg(required = true)]
@@ -144,6 +167,7 @@ Examples:
   ringfence user revoke alice reader")]
     Revoke {
         /// Name of the user.
+        #[arg(value_parser = user_name)]
         name: String,
         /// The roles to revoke.
         #[arg(required = true)]
@@ -161,6 +185,7 @@ Examples:
   ringfence user password app --retire-old")]
     Password {
         /// Name of the user.
+        #[arg(value_parser = user_name)]
         name: String,
         #[command(flatten)]
         password: PasswordArgs,

@@ -160,7 +160,7 @@ Examples:
 Examples:
   ringfence can alice write app/config
   ringfence can alice read 'app/*'
-  ringfence can \"\" lock jobs/nightly                anonymous clients")]
+  ringfence can '(anonymous)' lock jobs/nightly       clients without a name")]
     Can(access::CanArgs),
     /// Write a backup of the whole state into a file, or inspect one.
     Backup(backup::BackupArgs),

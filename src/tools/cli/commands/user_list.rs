@@ -2,6 +2,7 @@
 
 use ringfence_client::User;
 
+use crate::args::access::ANONYMOUS;
 use crate::context::{Context, Done};
 use crate::output::{Object, Table, escape, exit, wall_time};
 
@@ -17,6 +18,11 @@ pub async fn run(context: &Context) -> Done {
     Ok(exit::DONE)
 }
 
+/// Writes a user's name as the command line reads it.
+pub(super) fn shown_name(name: &str) -> String {
+    if name.is_empty() { ANONYMOUS.to_owned() } else { escape(name.as_bytes()) }
+}
+
 fn object((user, since_wall_ms): &Row) -> Object {
     Object::new()
         .field("user", user.name.as_str())
@@ -28,7 +34,6 @@ fn object((user, since_wall_ms): &Row) -> Object {
 }
 
 fn row((user, since_wall_ms): &Row) -> Vec<String> {
-    let name = if user.name.is_empty() { "(nobody)".to_owned() } else { escape(user.name.as_bytes()) };
     let password = match user {
         User { has_old_password: true, .. } => "two",
         User { has_password: true, .. } => "yes",
@@ -42,5 +47,5 @@ fn row((user, since_wall_ms): &Row) -> Vec<String> {
         (Some(used), None) => format!("used {} or later; not all members answered", wall_time(used)),
         (None, None) => "use unknown; not all members answered".to_owned(),
     };
-    vec![name, password.to_owned(), escape(user.roles.join(", ").as_bytes()), last_use]
+    vec![shown_name(&user.name), password.to_owned(), escape(user.roles.join(", ").as_bytes()), last_use]
 }
