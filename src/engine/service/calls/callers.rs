@@ -67,10 +67,16 @@ impl Callers {
     /// Returns the service for a request on the connection that got `connected`. A token takes
     /// precedence over the connection's certificate.
     pub fn identify(&self, connected: &Service, token: Option<&str>) -> Service {
-        match token {
-            Some(_) => connected.for_principal(self.0.identities().identify(token, None)).with_own_meter(),
-            None => connected.clone(),
+        let Some(token) = token else { return connected.clone() };
+        let service = connected.with_token(token);
+        if !service.meter.is_for_rejected() {
+            return service;
         }
+        // A token can become valid while its connection lasts, as when a restored member gets its
+        // users, or an issuer's new key arrives.
+        let (connected, token) = (connected.clone(), token.to_owned());
+        let meter = service.meter.clone().until_accepted(move || connected.with_token(&token).meter);
+        Service { meter, ..service }
     }
 
     /// Closes the audit trail, and waits briefly until its queued events are written. Events that
@@ -130,6 +136,10 @@ impl Service {
         self.member().catch_up().await.map(|()| self.as_user(&user))
     }
 
+    fn with_token(&self, token: &str) -> Self {
+        self.for_principal(self.identities().identify(Some(token), None)).with_own_meter()
+    }
+
     /// Returns a service for another identity on the same connection, as after a login.
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
         let principal = principal.at(self.principal.origin());
@@ -141,5 +151,39 @@ impl Service {
     /// derived from.
     pub(super) fn with_own_meter(self) -> Self {
         Self { meter: self.find_meter(), ..self }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use std::{net::Ipv4Addr, time::Duration};
+
+    use ringfence_core::{
+        Command,
+        access::{AccessChange, User},
+        levels::LEVEL_NEWEST,
+    };
+
+    use super::*;
+    use crate::{
+        access::identity::{TOKEN_LIFE_MAX, passwords, tokens},
+        fake::service_at,
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_counts_for_its_user_once_the_member_knows_that_user() {
+        let (cluster, service) = service_at(LEVEL_NEWEST);
+        let callers = Callers(service);
+        let password = passwords::record("secret").unwrap();
+        let token = tokens::give("web", TOKEN_LIFE_MAX, &passwords::Password::open("secret", &password).unwrap());
+        let connected = callers.connected(Some(Ipv4Addr::LOCALHOST.into()), None, || true);
+        let meter = callers.identify(&connected, Some(&token)).meter().clone();
+        tokio::time::advance(Duration::from_secs(5)).await;
+        assert!(meter.is_for_rejected());
+
+        let user = User { name: "web".to_owned(), password, roles: Vec::new() };
+        cluster.apply([Command::ChangeAccess(AccessChange::PutUser(user))]);
+        tokio::time::advance(Duration::from_secs(5)).await;
+        assert!(!meter.is_for_rejected());
     }
 }

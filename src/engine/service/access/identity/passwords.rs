@@ -58,7 +58,7 @@ impl Record {
 impl Password {
     /// Verifies a password against a record; returns `None` if the password is wrong. The check
     /// takes just as long if the record is missing or invalid.
-    pub(super) fn open(password: &str, record: &[u8]) -> Option<Self> {
+    pub(crate) fn open(password: &str, record: &[u8]) -> Option<Self> {
         let Some(record) = Record::read(record) else {
             key(password, &[0; SALT_BYTES], COST);
             return None;

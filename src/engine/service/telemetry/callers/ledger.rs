@@ -71,7 +71,7 @@ impl Ledger {
     pub fn meter(&self, caller: Caller) -> Meter {
         let mut meters = self.meters.lock();
         if let Some(counts) = meters.all.get(&caller) {
-            return Meter(Some(counts.clone()));
+            return Meter::of(counts.clone());
         }
         let counts = Arc::new(Counts::new(Arc::new(caller)));
         meters.all.insert(counts.caller.clone(), counts.clone());
@@ -79,7 +79,7 @@ impl Ledger {
         if meters.new == NEW_METERS_MAX {
             self.crowded.notify_one();
         }
-        Meter(Some(counts))
+        Meter::of(counts)
     }
 
     /// Reads the meters at the end of each period, and begins the next. Never returns.

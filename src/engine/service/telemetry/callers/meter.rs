@@ -5,15 +5,17 @@ use std::{
     mem,
     net::IpAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use ringfence_core::SessionId;
 use ringfence_metrics::{Outcome, Requests};
 use ringfence_proto::v1::{CallCount, CallerLoad, PrefixCount};
+use tokio::time::Instant;
 
 use super::{
     prefixes::{add_prefix, prefix_of},
@@ -23,6 +25,8 @@ use super::{
 /// After each reading, the calls and keys of this many requests are all recorded. Of the later
 /// ones, one in this many is recorded, and stands for the others.
 const SAMPLE: u64 = 16;
+/// The shortest time between two checks of rejected credentials, since each may verify a signature.
+const SEARCH_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Caller {
@@ -42,7 +46,32 @@ pub(crate) enum Identity {
 /// Counts one caller's load. Clones share their counts. The default counts nothing, and is for the
 /// member's own requests.
 #[derive(Clone, Default)]
-pub struct Meter(pub(super) Option<Arc<Counts>>);
+pub struct Meter {
+    counts: Option<Arc<Counts>>,
+    successor: Option<Arc<Successor>>,
+}
+
+/// The counts that take over from those for rejected credentials.
+struct Successor {
+    counts: OnceLock<Arc<Counts>>,
+    find: Box<dyn Fn() -> Meter + Send + Sync>,
+    searched: Mutex<Instant>,
+}
+
+impl Successor {
+    #[cold]
+    fn counts(&self) -> Option<&Arc<Counts>> {
+        if self.counts.get().is_none()
+            && let Some(mut searched) = self.searched.try_lock()
+            && searched.elapsed() >= SEARCH_EVERY
+        {
+            *searched = Instant::now();
+            let valid = (self.find)().counts.filter(|counts| counts.caller.identity != Identity::Rejected)?;
+            return Some(self.counts.get_or_init(|| valid));
+        }
+        self.counts.get()
+    }
+}
 
 pub(super) struct Counts {
     pub caller: Arc<Caller>,
@@ -63,12 +92,28 @@ struct Details {
 }
 
 /// Counts a watch as open until this guard is dropped.
-pub struct OpenWatch(Meter);
+pub struct OpenWatch(Option<Arc<Counts>>);
 
 impl Meter {
+    pub(super) fn of(counts: Arc<Counts>) -> Self {
+        Self { counts: Some(counts), successor: None }
+    }
+
+    /// Returns a meter that changes over to the result of `find`, once that is no longer the meter
+    /// for rejected credentials.
+    #[must_use]
+    pub(crate) fn until_accepted(self, find: impl Fn() -> Self + Send + Sync + 'static) -> Self {
+        let successor = Successor { counts: OnceLock::new(), find: Box::new(find), searched: Instant::now().into() };
+        Self { successor: Some(Arc::new(successor)), ..self }
+    }
+
+    fn counts(&self) -> Option<&Arc<Counts>> {
+        self.successor.as_ref().and_then(|successor| successor.counts()).or(self.counts.as_ref())
+    }
+
     /// Counts a request that has ended. The method's name must not come from the client.
     pub fn count(&self, protocol: &Requests, method: &str, outcome: Outcome) {
-        let Some(counts) = &self.0 else { return };
+        let Some(counts) = self.counts() else { return };
         if matches!(outcome, Outcome::Refused | Outcome::Failed) {
             counts.refusals.fetch_add(1, Relaxed);
         }
@@ -79,7 +124,7 @@ impl Meter {
 
     /// Counts a request's first key or lock name. Calls `key` only for a sample of the requests.
     pub fn count_key<K: AsRef<[u8]>>(&self, key: impl FnOnce() -> Option<K>) {
-        if let Some(counts) = &self.0
+        if let Some(counts) = self.counts()
             && let Some(requests) = sample(&counts.keys)
             && let Some(key) = key()
         {
@@ -88,41 +133,42 @@ impl Meter {
     }
 
     pub fn received(&self, bytes: usize) {
-        if let Some(counts) = &self.0 {
+        if let Some(counts) = self.counts() {
             counts.bytes_in.fetch_add(bytes as u64, Relaxed);
         }
     }
 
     pub fn sent(&self, bytes: usize) {
-        if let Some(counts) = &self.0 {
+        if let Some(counts) = self.counts() {
             counts.bytes_out.fetch_add(bytes as u64, Relaxed);
         }
     }
 
     #[must_use]
     pub fn open_watch(&self) -> OpenWatch {
-        if let Some(counts) = &self.0 {
+        let counts = self.counts().cloned();
+        if let Some(counts) = &counts {
             counts.watches.fetch_add(1, Relaxed);
         }
-        OpenWatch(self.clone())
+        OpenWatch(counts)
     }
 
     /// Notes that the caller has opened or renewed these sessions.
     pub(crate) fn note_sessions(&self, ids: impl IntoIterator<Item = SessionId>) {
-        if let Some(counts) = &self.0 {
+        if let Some(counts) = self.counts() {
             counts.details.lock().sessions.extend(ids);
         }
     }
 
     /// Whether this is the meter for invalid credentials.
     pub fn is_for_rejected(&self) -> bool {
-        self.0.as_ref().is_some_and(|counts| counts.caller.identity == Identity::Rejected)
+        self.counts().is_some_and(|counts| counts.caller.identity == Identity::Rejected)
     }
 }
 
 impl Drop for OpenWatch {
     fn drop(&mut self) {
-        if let Some(counts) = &self.0.0 {
+        if let Some(counts) = &self.0 {
             counts.watches.fetch_sub(1, Relaxed);
         }
     }
