@@ -25,8 +25,8 @@ use crate::{
 };
 
 /// The newest format. Format 2 may contain the records of feature level 3, and format 3 the node
-/// records of feature level 4.
-pub const FORMAT: u32 = 3;
+/// records of feature level 4. Format 6 has roles' quotas.
+pub const FORMAT: u32 = 6;
 /// The magic bytes at the start of a backup.
 pub const MAGIC: &[u8; 8] = b"RFBACK\r\n";
 

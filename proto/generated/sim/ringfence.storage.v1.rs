@@ -432,7 +432,7 @@ pub struct Writer {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
@@ -454,7 +454,25 @@ pub mod access_change {
         AddPassword(super::UserPassword),
         #[prost(string, tag = "7")]
         RetirePassword(::prost::alloc::string::String),
+        /// Level 7.
+        #[prost(message, tag = "8")]
+        SetQuotas(super::RoleQuotas),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoleQuotas {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "2")]
+    pub requests: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub watches: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub sessions: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub keys: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserPassword {
@@ -1675,7 +1693,7 @@ pub struct ReplyNotKept {
 pub struct StateRecord {
     #[prost(
         oneof = "state_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub record: ::core::option::Option<state_record::Record>,
 }
@@ -1728,6 +1746,9 @@ pub mod state_record {
         /// Level 7. Backups don't have it.
         #[prost(message, tag = "19")]
         Opener(super::StateOpener),
+        /// Level 7. A backup with this record has format 6.
+        #[prost(message, tag = "20")]
+        Quotas(super::RoleQuotas),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

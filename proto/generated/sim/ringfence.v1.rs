@@ -1912,6 +1912,9 @@ pub struct AccessShowResponse {
     /// a member didn't report its uses, or if no user has an old password.
     #[prost(uint64, tag = "6")]
     pub uses_since_wall_ms: u64,
+    /// The roles that have quotas.
+    #[prost(message, repeated, tag = "7")]
+    pub quotas: ::prost::alloc::vec::Vec<RoleQuotas>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessUser {
@@ -2006,6 +2009,37 @@ pub struct AccessDeleteRoleRequest {
 pub struct AccessEnforceRequest {
     #[prost(bool, tag = "1")]
     pub enforced: bool,
+}
+/// The limits for each user of a role, while the rules are enforced. They replace the member's
+/// settings. Of a user's roles that set a quota, the largest counts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoleQuotas {
+    #[prost(string, tag = "1")]
+    pub role: ::prost::alloc::string::String,
+    /// Reads and writes a second on each member: 1 to 1 000 000.
+    #[prost(uint64, optional, tag = "2")]
+    pub requests: ::core::option::Option<u64>,
+    /// Open watches on each member.
+    #[prost(uint64, optional, tag = "3")]
+    pub watches: ::core::option::Option<u64>,
+    /// Sessions and leases that the user owns.
+    #[prost(uint64, optional, tag = "4")]
+    pub sessions: ::core::option::Option<u64>,
+    /// Keys in the ranges that the user may write. The sessions of `once`'s records count here.
+    #[prost(uint64, optional, tag = "5")]
+    pub keys: ::core::option::Option<u64>,
+    /// The size of those keys and their values.
+    #[prost(uint64, optional, tag = "6")]
+    pub bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaSetRequest {
+    /// The role, and the quotas to set.
+    #[prost(message, optional, tag = "1")]
+    pub set: ::core::option::Option<RoleQuotas>,
+    /// The quotas to remove, by the names of their fields, such as "keys".
+    #[prost(string, repeated, tag = "2")]
+    pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessChangeResponse {
@@ -2236,6 +2270,81 @@ pub mod access_client {
             let path = http::uri::PathAndQuery::from_static(
                 "/ringfence.v1.Access/Enforce",
             );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+    }
+}
+/// Generated client implementations.
+pub mod quota_client {
+    #![allow(unused_variables, dead_code, missing_docs)]
+    use tonic::codegen::*;
+    #[derive(Debug, Clone)]
+    pub struct QuotaClient<T, F = IdentityInterceptor> {
+        inner: tonic::client::Grpc<T, F>,
+    }
+    impl QuotaClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: std::convert::TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl QuotaClient<tonic::transport::Channel> {
+        pub fn new(inner: tonic::transport::Channel) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+    }
+    impl<F: tonic::service::Interceptor> QuotaClient<tonic::transport::Channel, F> {
+        pub fn with_interceptor(
+            inner: tonic::transport::Channel,
+            interceptor: F,
+        ) -> QuotaClient<tonic::transport::Channel, F> {
+            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
+            Self { inner }
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        pub async fn set(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QuotaSetRequest>,
+        ) -> Result<tonic::Response<super::AccessChangeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Quota/Set");
             self.inner.unary(request.into_request(), path, codec).await
         }
     }
@@ -2588,6 +2697,142 @@ pub mod access_server {
         F: tonic::service::Interceptor,
     {
         const NAME: &'static str = "ringfence.v1.Access";
+    }
+}
+/// Generated server implementations.
+pub mod quota_server {
+    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
+    use tonic::codegen::{
+        http::uri::PathAndQuery,
+        futures::{
+            stream::{self, Stream, StreamExt},
+            future::FutureExt,
+        },
+        *,
+    };
+    #[async_trait]
+    pub trait Quota: Send + Sync + 'static {
+        async fn set(
+            &self,
+            request: tonic::Request<super::QuotaSetRequest>,
+        ) -> Result<tonic::Response<super::AccessChangeResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct QuotaServer<T: Quota, F> {
+        inner: Arc<T>,
+        interceptor: F,
+    }
+    impl<T: Quota> QuotaServer<T, IdentityInterceptor> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self { inner, interceptor: Ok }
+        }
+    }
+    impl<T: Quota, F> QuotaServer<T, F>
+    where
+        F: tonic::service::Interceptor,
+    {
+        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
+            Self {
+                inner: Arc::new(inner),
+                interceptor,
+            }
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+    }
+    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
+    for QuotaServer<T, F>
+    where
+        T: Quota,
+        F: tonic::service::Interceptor,
+    {
+        type Response = tonic::Response<BoxMessageStream>;
+        type Error = tonic::Status;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(
+            &mut self,
+            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
+        ) -> Self::Future {
+            let inner = self.inner.clone();
+            let mut request = match request.intercept(&mut self.interceptor) {
+                Ok(r) => r,
+                Err(e) => return Box::pin(async move { Err(e) }),
+            };
+            match path.path() {
+                "/ringfence.v1.Quota/Set" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::QuotaSetRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).set(request).await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
+                    })
+                }
+            }
+        }
+    }
+    impl<T, F> Clone for QuotaServer<T, F>
+    where
+        T: Quota,
+        F: Clone,
+    {
+        fn clone(&self) -> Self {
+            Self {
+                inner: self.inner.clone(),
+                interceptor: self.interceptor.clone(),
+            }
+        }
+    }
+    impl<T, F> tonic::transport::NamedService for QuotaServer<T, F>
+    where
+        T: Quota,
+        F: tonic::service::Interceptor,
+    {
+        const NAME: &'static str = "ringfence.v1.Quota";
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,7 +2,7 @@
 
 use ringfence_core::{
     Caller, Opener,
-    access::{AccessChange, Revoked, Rights, Role, Rule, User},
+    access::{AccessChange, Quotas, Revoked, Rights, Role, Rule, User},
 };
 use ringfence_proto::storage as pb;
 
@@ -29,6 +29,7 @@ pub(super) fn change_to(change: &AccessChange) -> pb::AccessChange {
         AccessChange::RetirePassword(name) => Change::RetirePassword(name.clone()),
         AccessChange::DeleteUser(name) => Change::DeleteUser(name.clone()),
         AccessChange::PutRole(role) => Change::PutRole(role_to(role)),
+        AccessChange::SetQuotas { role, quotas } => Change::SetQuotas(quotas_to(role.clone(), *quotas)),
         AccessChange::DeleteRole(name) => Change::DeleteRole(name.clone()),
         AccessChange::Enforce(enforced) => Change::Enforce(*enforced),
     };
@@ -43,6 +44,7 @@ pub(super) fn change_from(message: pb::AccessChange) -> Result<AccessChange, Dec
         Change::RetirePassword(name) => AccessChange::RetirePassword(name),
         Change::DeleteUser(name) => AccessChange::DeleteUser(name),
         Change::PutRole(role) => AccessChange::PutRole(role_from(role)?),
+        Change::SetQuotas(set) => AccessChange::SetQuotas { quotas: quotas_from(&set), role: set.role },
         Change::DeleteRole(name) => AccessChange::DeleteRole(name),
         Change::Enforce(enforced) => AccessChange::Enforce(enforced),
     })
@@ -89,6 +91,15 @@ pub(super) fn role_from(message: pb::Role) -> Result<Role, DecodeError> {
         Ok(Rule { span: span_from(span)?, rights: Rights { read, write, lock, admin } })
     };
     Ok(Role { name: message.name, rules: all(message.rules, rule)? })
+}
+
+pub(super) fn quotas_to(role: String, Quotas { requests, watches, sessions, keys, bytes }: Quotas) -> pb::RoleQuotas {
+    pb::RoleQuotas { role, requests, watches, sessions, keys, bytes }
+}
+
+pub(super) fn quotas_from(message: &pb::RoleQuotas) -> Quotas {
+    let pb::RoleQuotas { requests, watches, sessions, keys, bytes, .. } = *message;
+    Quotas { requests, watches, sessions, keys, bytes }
 }
 
 pub(super) fn opener_to(opener: Option<Opener>) -> i32 {

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use prost::Message;
-use ringfence_core::{State, levels::file_format, query::Stats};
+use ringfence_core::{State, query::Stats};
 use ringfence_proto::{
     backup::{BackupReader, MAGIC},
     frames::FrameWriter,
@@ -35,7 +35,7 @@ pub struct Origin {
 pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let header = BackupHeader {
-        format: file_format(state.backup_level()),
+        format: state.backup_format(),
         cluster: origin.cluster,
         cluster_name: origin.cluster_name,
         node: origin.node,

@@ -84,6 +84,7 @@ pub fn record_to(record: Record) -> pb::StateRecord {
             Message::Permits(pb::StatePermits { name: permits.name, permits: permits.permits, owners: permits.owners })
         }
         Record::Role(role) => Message::Role(access::role_to(&role)),
+        Record::Quotas(role, quotas) => Message::Quotas(access::quotas_to(role, quotas)),
         Record::User(user) => Message::User(access::user_to(&user)),
         Record::OldPassword(user, password) => Message::OldPassword(pb::UserPassword { user, password }),
         Record::Revocation(revoked, revision) => Message::Revocation(access::revocation_to(revoked, revision)),
@@ -170,6 +171,7 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
             Record::Permits(Permits { name: own(&permits.name), permits: permits.permits, owners: permits.owners })
         }
         Message::Role(role) => Record::Role(access::role_from(role)?.into()),
+        Message::Quotas(set) => Record::Quotas(set.role.clone(), access::quotas_from(&set)),
         Message::User(user) => Record::User(access::user_from(user).into()),
         Message::OldPassword(old) => Record::OldPassword(old.user, own(&old.password)),
         Message::Revocation(loss) => Record::Revocation(access::revoked_from(loss.revoked)?, loss.revision),

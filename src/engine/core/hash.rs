@@ -118,6 +118,12 @@ impl Digest {
             AccessChange::Enforce(enforced) => drop(self.tag(4).flag(*enforced)),
             AccessChange::AddPassword { user, password } => drop(self.tag(5).bytes(user.as_bytes()).bytes(password)),
             AccessChange::RetirePassword(user) => drop(self.tag(6).bytes(user.as_bytes())),
+            AccessChange::SetQuotas { role, quotas } => {
+                self.tag(7).bytes(role.as_bytes());
+                for (_, quota) in quotas.named() {
+                    self.flag(quota.is_some()).number(quota.unwrap_or(0));
+                }
+            }
         }
     }
 

@@ -14,7 +14,7 @@
 //!   recognises the retries of writes without a session, and records authors and jobs' outcomes.
 //! - Level 7 records the longest TTL of a holder, and lets a restored cluster wait it out. It
 //!   also makes the anonymous user and the machine token owners of their sessions, and adds the
-//!   SASL user `super`, and a request's remark.
+//!   SASL user `super`, a request's remark, and roles' quotas.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -81,6 +81,9 @@ pub const LEVEL_SASL_SUPER: u32 = 7;
 /// The level at which a release or a close may carry a [remark](crate::Remark).
 pub const LEVEL_REMARKS: u32 = 7;
 
+/// The level that adds a role's [quotas](crate::access::Quotas).
+pub const LEVEL_QUOTAS: u32 = 7;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -104,6 +107,9 @@ impl Request {
         }
         if matches!(&self.command, Command::Tree(tree) if tree.ids.contains(&Identity::SaslSuper)) {
             return LEVEL_SASL_SUPER;
+        }
+        if matches!(self.command, Command::ChangeAccess(AccessChange::SetQuotas { .. })) {
+            return LEVEL_QUOTAS;
         }
         if self.remark.is_some() {
             return LEVEL_REMARKS;

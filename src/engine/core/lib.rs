@@ -95,6 +95,7 @@ pub use outcome::*;
 pub use reads::inspect;
 pub use refusal::Refusal;
 pub use sessions::holders::{Holders, KEY_HOLDER_TTL_MS_MAX};
+pub use sessions::owners::{OwnedSessions, RECORD_SESSION};
 pub use snapshot::backup;
 pub use snapshot::export::KeysByRevision;
 pub use state::State;

@@ -83,6 +83,8 @@ pub const ROLES_MAX: usize = 10_000;
 pub const USER_ROLES_MAX: usize = 64;
 /// Maximum number of rules per role.
 pub const RULES_PER_ROLE_MAX: usize = 1000;
+/// Maximum requests a second in a role's quota. No member serves more.
+pub const QUOTA_RATE_MAX: usize = 1_000_000;
 /// Maximum number of sessions. This many sessions, with a lock each, take about 1.5 GiB of memory.
 pub const SESSIONS_MAX: usize = 1_000_000;
 /// The highest revision that `AdvanceRevision` may request. It is half of the largest possible

@@ -45,11 +45,8 @@ pub enum ServiceError {
         caller(.principal)
     )]
     Bounded { principal: String, limit: u32, what: &'static str, retry_after_ms: u64 },
-    /// The caller has used up its quota of keys or bytes. Nothing was done.
-    #[error(
-        "{} may have {limit} {what} in the ranges that its roles can write, and has {actual}; nothing was done. Delete some, or ask an operator to raise {what}_each",
-        caller(.principal)
-    )]
+    /// The caller has used up its quota of sessions, keys or bytes. Nothing was done.
+    #[error("{} may have {limit} {}", caller(.principal), explain_full(what, *.actual))]
     Full { principal: String, limit: u64, actual: u64, what: &'static str },
     #[error("the lock was not granted within the request's timeout, so its claim is withdrawn")]
     WaitTimeout,
@@ -61,6 +58,17 @@ pub enum ServiceError {
 
 fn caller(principal: &str) -> &str {
     if principal.is_empty() { "the anonymous user" } else { principal }
+}
+
+fn explain_full(what: &str, actual: u64) -> String {
+    const ADVICE: &str = "or ask an operator to raise its role's quota";
+    match what {
+        "sessions" => format!("sessions, and has {actual}; nothing was done. Close some, {ADVICE}"),
+        _ => format!(
+            "{what} in the ranges that its roles can write, and has {actual}; nothing was done. Delete some, {ADVICE}, \
+             or to raise {what}_each"
+        ),
+    }
 }
 
 impl ServiceError {

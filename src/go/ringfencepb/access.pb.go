@@ -519,8 +519,10 @@ type AccessShowResponse struct {
 	// The members know all uses of old passwords from this time on, in milliseconds since 1970. 0 if
 	// a member didn't report its uses, or if no user has an old password.
 	UsesSinceWallMs uint64 `protobuf:"varint,6,opt,name=uses_since_wall_ms,json=usesSinceWallMs,proto3" json:"uses_since_wall_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The roles that have quotas.
+	Quotas        []*RoleQuotas `protobuf:"bytes,7,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AccessShowResponse) Reset() {
@@ -593,6 +595,13 @@ func (x *AccessShowResponse) GetUsesSinceWallMs() uint64 {
 		return x.UsesSinceWallMs
 	}
 	return 0
+}
+
+func (x *AccessShowResponse) GetQuotas() []*RoleQuotas {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
 }
 
 type AccessUser struct {
@@ -1103,6 +1112,151 @@ func (x *AccessEnforceRequest) GetEnforced() bool {
 	return false
 }
 
+// The limits for each user of a role, while the rules are enforced. They replace the member's
+// settings. Of a user's roles that set a quota, the largest counts.
+type RoleQuotas struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Role  string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
+	// Reads and writes a second on each member: 1 to 1 000 000.
+	Requests *uint64 `protobuf:"varint,2,opt,name=requests,proto3,oneof" json:"requests,omitempty"`
+	// Open watches on each member.
+	Watches *uint64 `protobuf:"varint,3,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
+	// Sessions and leases that the user owns.
+	Sessions *uint64 `protobuf:"varint,4,opt,name=sessions,proto3,oneof" json:"sessions,omitempty"`
+	// Keys in the ranges that the user may write. The sessions of `once`'s records count here.
+	Keys *uint64 `protobuf:"varint,5,opt,name=keys,proto3,oneof" json:"keys,omitempty"`
+	// The size of those keys and their values.
+	Bytes         *uint64 `protobuf:"varint,6,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoleQuotas) Reset() {
+	*x = RoleQuotas{}
+	mi := &file_ringfence_v1_access_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoleQuotas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoleQuotas) ProtoMessage() {}
+
+func (x *RoleQuotas) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_access_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoleQuotas.ProtoReflect.Descriptor instead.
+func (*RoleQuotas) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_access_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RoleQuotas) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *RoleQuotas) GetRequests() uint64 {
+	if x != nil && x.Requests != nil {
+		return *x.Requests
+	}
+	return 0
+}
+
+func (x *RoleQuotas) GetWatches() uint64 {
+	if x != nil && x.Watches != nil {
+		return *x.Watches
+	}
+	return 0
+}
+
+func (x *RoleQuotas) GetSessions() uint64 {
+	if x != nil && x.Sessions != nil {
+		return *x.Sessions
+	}
+	return 0
+}
+
+func (x *RoleQuotas) GetKeys() uint64 {
+	if x != nil && x.Keys != nil {
+		return *x.Keys
+	}
+	return 0
+}
+
+func (x *RoleQuotas) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+type QuotaSetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The role, and the quotas to set.
+	Set *RoleQuotas `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
+	// The quotas to remove, by the names of their fields, such as "keys".
+	Remove        []string `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaSetRequest) Reset() {
+	*x = QuotaSetRequest{}
+	mi := &file_ringfence_v1_access_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaSetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaSetRequest) ProtoMessage() {}
+
+func (x *QuotaSetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_access_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaSetRequest.ProtoReflect.Descriptor instead.
+func (*QuotaSetRequest) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_access_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *QuotaSetRequest) GetSet() *RoleQuotas {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *QuotaSetRequest) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
 type AccessChangeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1114,7 +1268,7 @@ type AccessChangeResponse struct {
 
 func (x *AccessChangeResponse) Reset() {
 	*x = AccessChangeResponse{}
-	mi := &file_ringfence_v1_access_proto_msgTypes[17]
+	mi := &file_ringfence_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1280,7 @@ func (x *AccessChangeResponse) String() string {
 func (*AccessChangeResponse) ProtoMessage() {}
 
 func (x *AccessChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_access_proto_msgTypes[17]
+	mi := &file_ringfence_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1293,7 @@ func (x *AccessChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChangeResponse.ProtoReflect.Descriptor instead.
 func (*AccessChangeResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_ringfence_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AccessChangeResponse) GetHeader() *ResponseHeader {
@@ -1192,14 +1346,15 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\x11AccessCanResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\"\x13\n" +
-	"\x11AccessShowRequest\"\x8f\x02\n" +
+	"\x11AccessShowRequest\"\xc1\x02\n" +
 	"\x12AccessShowResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12.\n" +
 	"\x05users\x18\x04 \x03(\v2\x18.ringfence.v1.AccessUserR\x05users\x12.\n" +
 	"\x05roles\x18\x05 \x03(\v2\x18.ringfence.v1.AccessRoleR\x05roles\x12+\n" +
-	"\x12uses_since_wall_ms\x18\x06 \x01(\x04R\x0fusesSinceWallMs\"\xbd\x01\n" +
+	"\x12uses_since_wall_ms\x18\x06 \x01(\x04R\x0fusesSinceWallMs\x120\n" +
+	"\x06quotas\x18\a \x03(\v2\x18.ringfence.v1.RoleQuotasR\x06quotas\"\xbd\x01\n" +
 	"\n" +
 	"AccessUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -1240,7 +1395,24 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\x17AccessDeleteRoleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
 	"\x14AccessEnforceRequest\x12\x1a\n" +
-	"\benforced\x18\x01 \x01(\bR\benforced\"h\n" +
+	"\benforced\x18\x01 \x01(\bR\benforced\"\xee\x01\n" +
+	"\n" +
+	"RoleQuotas\x12\x12\n" +
+	"\x04role\x18\x01 \x01(\tR\x04role\x12\x1f\n" +
+	"\brequests\x18\x02 \x01(\x04H\x00R\brequests\x88\x01\x01\x12\x1d\n" +
+	"\awatches\x18\x03 \x01(\x04H\x01R\awatches\x88\x01\x01\x12\x1f\n" +
+	"\bsessions\x18\x04 \x01(\x04H\x02R\bsessions\x88\x01\x01\x12\x17\n" +
+	"\x04keys\x18\x05 \x01(\x04H\x03R\x04keys\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\x06 \x01(\x04H\x04R\x05bytes\x88\x01\x01B\v\n" +
+	"\t_requestsB\n" +
+	"\n" +
+	"\b_watchesB\v\n" +
+	"\t_sessionsB\a\n" +
+	"\x05_keysB\b\n" +
+	"\x06_bytes\"U\n" +
+	"\x0fQuotaSetRequest\x12*\n" +
+	"\x03set\x18\x01 \x01(\v2\x18.ringfence.v1.RoleQuotasR\x03set\x12\x16\n" +
+	"\x06remove\x18\x02 \x03(\tR\x06remove\"h\n" +
 	"\x14AccessChangeResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision2\xe5\x05\n" +
@@ -1255,7 +1427,9 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\aPutRole\x12\".ringfence.v1.AccessPutRoleRequest\x1a\".ringfence.v1.AccessChangeResponse\x12W\n" +
 	"\n" +
 	"DeleteRole\x12%.ringfence.v1.AccessDeleteRoleRequest\x1a\".ringfence.v1.AccessChangeResponse\x12Q\n" +
-	"\aEnforce\x12\".ringfence.v1.AccessEnforceRequest\x1a\".ringfence.v1.AccessChangeResponseB\rZ\v./ringfenceb\x06proto3"
+	"\aEnforce\x12\".ringfence.v1.AccessEnforceRequest\x1a\".ringfence.v1.AccessChangeResponse2Q\n" +
+	"\x05Quota\x12H\n" +
+	"\x03Set\x12\x1d.ringfence.v1.QuotaSetRequest\x1a\".ringfence.v1.AccessChangeResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_access_proto_rawDescOnce sync.Once
@@ -1269,7 +1443,7 @@ func file_ringfence_v1_access_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_access_proto_rawDescData
 }
 
-var file_ringfence_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_ringfence_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_ringfence_v1_access_proto_goTypes = []any{
 	(*AccessLoginRequest)(nil),      // 0: ringfence.v1.AccessLoginRequest
 	(*AccessLoginResponse)(nil),     // 1: ringfence.v1.AccessLoginResponse
@@ -1288,44 +1462,50 @@ var file_ringfence_v1_access_proto_goTypes = []any{
 	(*AccessPutRoleRequest)(nil),    // 14: ringfence.v1.AccessPutRoleRequest
 	(*AccessDeleteRoleRequest)(nil), // 15: ringfence.v1.AccessDeleteRoleRequest
 	(*AccessEnforceRequest)(nil),    // 16: ringfence.v1.AccessEnforceRequest
-	(*AccessChangeResponse)(nil),    // 17: ringfence.v1.AccessChangeResponse
-	(*ResponseHeader)(nil),          // 18: ringfence.v1.ResponseHeader
+	(*RoleQuotas)(nil),              // 17: ringfence.v1.RoleQuotas
+	(*QuotaSetRequest)(nil),         // 18: ringfence.v1.QuotaSetRequest
+	(*AccessChangeResponse)(nil),    // 19: ringfence.v1.AccessChangeResponse
+	(*ResponseHeader)(nil),          // 20: ringfence.v1.ResponseHeader
 }
 var file_ringfence_v1_access_proto_depIdxs = []int32{
-	18, // 0: ringfence.v1.AccessLoginResponse.header:type_name -> ringfence.v1.ResponseHeader
-	18, // 1: ringfence.v1.AccessWhoAmIResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 0: ringfence.v1.AccessLoginResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 1: ringfence.v1.AccessWhoAmIResponse.header:type_name -> ringfence.v1.ResponseHeader
 	4,  // 2: ringfence.v1.AccessCanRequest.rights:type_name -> ringfence.v1.AccessRights
-	18, // 3: ringfence.v1.AccessCanResponse.header:type_name -> ringfence.v1.ResponseHeader
-	18, // 4: ringfence.v1.AccessShowResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 3: ringfence.v1.AccessCanResponse.header:type_name -> ringfence.v1.ResponseHeader
+	20, // 4: ringfence.v1.AccessShowResponse.header:type_name -> ringfence.v1.ResponseHeader
 	9,  // 5: ringfence.v1.AccessShowResponse.users:type_name -> ringfence.v1.AccessUser
 	10, // 6: ringfence.v1.AccessShowResponse.roles:type_name -> ringfence.v1.AccessRole
-	11, // 7: ringfence.v1.AccessRole.rules:type_name -> ringfence.v1.AccessRule
-	4,  // 8: ringfence.v1.AccessRule.rights:type_name -> ringfence.v1.AccessRights
-	10, // 9: ringfence.v1.AccessPutRoleRequest.role:type_name -> ringfence.v1.AccessRole
-	18, // 10: ringfence.v1.AccessChangeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 11: ringfence.v1.Access.Login:input_type -> ringfence.v1.AccessLoginRequest
-	2,  // 12: ringfence.v1.Access.WhoAmI:input_type -> ringfence.v1.AccessWhoAmIRequest
-	5,  // 13: ringfence.v1.Access.Can:input_type -> ringfence.v1.AccessCanRequest
-	7,  // 14: ringfence.v1.Access.Show:input_type -> ringfence.v1.AccessShowRequest
-	12, // 15: ringfence.v1.Access.PutUser:input_type -> ringfence.v1.AccessPutUserRequest
-	13, // 16: ringfence.v1.Access.DeleteUser:input_type -> ringfence.v1.AccessDeleteUserRequest
-	14, // 17: ringfence.v1.Access.PutRole:input_type -> ringfence.v1.AccessPutRoleRequest
-	15, // 18: ringfence.v1.Access.DeleteRole:input_type -> ringfence.v1.AccessDeleteRoleRequest
-	16, // 19: ringfence.v1.Access.Enforce:input_type -> ringfence.v1.AccessEnforceRequest
-	1,  // 20: ringfence.v1.Access.Login:output_type -> ringfence.v1.AccessLoginResponse
-	3,  // 21: ringfence.v1.Access.WhoAmI:output_type -> ringfence.v1.AccessWhoAmIResponse
-	6,  // 22: ringfence.v1.Access.Can:output_type -> ringfence.v1.AccessCanResponse
-	8,  // 23: ringfence.v1.Access.Show:output_type -> ringfence.v1.AccessShowResponse
-	17, // 24: ringfence.v1.Access.PutUser:output_type -> ringfence.v1.AccessChangeResponse
-	17, // 25: ringfence.v1.Access.DeleteUser:output_type -> ringfence.v1.AccessChangeResponse
-	17, // 26: ringfence.v1.Access.PutRole:output_type -> ringfence.v1.AccessChangeResponse
-	17, // 27: ringfence.v1.Access.DeleteRole:output_type -> ringfence.v1.AccessChangeResponse
-	17, // 28: ringfence.v1.Access.Enforce:output_type -> ringfence.v1.AccessChangeResponse
-	20, // [20:29] is the sub-list for method output_type
-	11, // [11:20] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 7: ringfence.v1.AccessShowResponse.quotas:type_name -> ringfence.v1.RoleQuotas
+	11, // 8: ringfence.v1.AccessRole.rules:type_name -> ringfence.v1.AccessRule
+	4,  // 9: ringfence.v1.AccessRule.rights:type_name -> ringfence.v1.AccessRights
+	10, // 10: ringfence.v1.AccessPutRoleRequest.role:type_name -> ringfence.v1.AccessRole
+	17, // 11: ringfence.v1.QuotaSetRequest.set:type_name -> ringfence.v1.RoleQuotas
+	20, // 12: ringfence.v1.AccessChangeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 13: ringfence.v1.Access.Login:input_type -> ringfence.v1.AccessLoginRequest
+	2,  // 14: ringfence.v1.Access.WhoAmI:input_type -> ringfence.v1.AccessWhoAmIRequest
+	5,  // 15: ringfence.v1.Access.Can:input_type -> ringfence.v1.AccessCanRequest
+	7,  // 16: ringfence.v1.Access.Show:input_type -> ringfence.v1.AccessShowRequest
+	12, // 17: ringfence.v1.Access.PutUser:input_type -> ringfence.v1.AccessPutUserRequest
+	13, // 18: ringfence.v1.Access.DeleteUser:input_type -> ringfence.v1.AccessDeleteUserRequest
+	14, // 19: ringfence.v1.Access.PutRole:input_type -> ringfence.v1.AccessPutRoleRequest
+	15, // 20: ringfence.v1.Access.DeleteRole:input_type -> ringfence.v1.AccessDeleteRoleRequest
+	16, // 21: ringfence.v1.Access.Enforce:input_type -> ringfence.v1.AccessEnforceRequest
+	18, // 22: ringfence.v1.Quota.Set:input_type -> ringfence.v1.QuotaSetRequest
+	1,  // 23: ringfence.v1.Access.Login:output_type -> ringfence.v1.AccessLoginResponse
+	3,  // 24: ringfence.v1.Access.WhoAmI:output_type -> ringfence.v1.AccessWhoAmIResponse
+	6,  // 25: ringfence.v1.Access.Can:output_type -> ringfence.v1.AccessCanResponse
+	8,  // 26: ringfence.v1.Access.Show:output_type -> ringfence.v1.AccessShowResponse
+	19, // 27: ringfence.v1.Access.PutUser:output_type -> ringfence.v1.AccessChangeResponse
+	19, // 28: ringfence.v1.Access.DeleteUser:output_type -> ringfence.v1.AccessChangeResponse
+	19, // 29: ringfence.v1.Access.PutRole:output_type -> ringfence.v1.AccessChangeResponse
+	19, // 30: ringfence.v1.Access.DeleteRole:output_type -> ringfence.v1.AccessChangeResponse
+	19, // 31: ringfence.v1.Access.Enforce:output_type -> ringfence.v1.AccessChangeResponse
+	19, // 32: ringfence.v1.Quota.Set:output_type -> ringfence.v1.AccessChangeResponse
+	23, // [23:33] is the sub-list for method output_type
+	13, // [13:23] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_access_proto_init() }
@@ -1336,15 +1516,16 @@ func file_ringfence_v1_access_proto_init() {
 	file_ringfence_v1_common_proto_init()
 	file_ringfence_v1_access_proto_msgTypes[3].OneofWrappers = []any{}
 	file_ringfence_v1_access_proto_msgTypes[12].OneofWrappers = []any{}
+	file_ringfence_v1_access_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_access_proto_rawDesc), len(file_ringfence_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_ringfence_v1_access_proto_goTypes,
 		DependencyIndexes: file_ringfence_v1_access_proto_depIdxs,

@@ -460,3 +460,113 @@ var Access_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "ringfence/v1/access.proto",
 }
+
+const (
+	Quota_Set_FullMethodName = "/ringfence.v1.Quota/Set"
+)
+
+// QuotaClient is the client API for Quota service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Limits the users of a role. Access.Show lists the quotas.
+type QuotaClient interface {
+	// Changes some of a role's quotas, and keeps its others. Needs an admin, and feature level 7.
+	// Errors: ROLE_UNKNOWN.
+	Set(ctx context.Context, in *QuotaSetRequest, opts ...grpc.CallOption) (*AccessChangeResponse, error)
+}
+
+type quotaClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewQuotaClient(cc grpc.ClientConnInterface) QuotaClient {
+	return &quotaClient{cc}
+}
+
+func (c *quotaClient) Set(ctx context.Context, in *QuotaSetRequest, opts ...grpc.CallOption) (*AccessChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AccessChangeResponse)
+	err := c.cc.Invoke(ctx, Quota_Set_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// QuotaServer is the server API for Quota service.
+// All implementations must embed UnimplementedQuotaServer
+// for forward compatibility.
+//
+// Limits the users of a role. Access.Show lists the quotas.
+type QuotaServer interface {
+	// Changes some of a role's quotas, and keeps its others. Needs an admin, and feature level 7.
+	// Errors: ROLE_UNKNOWN.
+	Set(context.Context, *QuotaSetRequest) (*AccessChangeResponse, error)
+	mustEmbedUnimplementedQuotaServer()
+}
+
+// UnimplementedQuotaServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedQuotaServer struct{}
+
+func (UnimplementedQuotaServer) Set(context.Context, *QuotaSetRequest) (*AccessChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Set not implemented")
+}
+func (UnimplementedQuotaServer) mustEmbedUnimplementedQuotaServer() {}
+func (UnimplementedQuotaServer) testEmbeddedByValue()               {}
+
+// UnsafeQuotaServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to QuotaServer will
+// result in compilation errors.
+type UnsafeQuotaServer interface {
+	mustEmbedUnimplementedQuotaServer()
+}
+
+func RegisterQuotaServer(s grpc.ServiceRegistrar, srv QuotaServer) {
+	// If the following call panics, it indicates UnimplementedQuotaServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Quota_ServiceDesc, srv)
+}
+
+func _Quota_Set_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(QuotaSetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuotaServer).Set(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Quota_Set_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuotaServer).Set(ctx, req.(*QuotaSetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Quota_ServiceDesc is the grpc.ServiceDesc for Quota service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Quota_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "ringfence.v1.Quota",
+	HandlerType: (*QuotaServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Set",
+			Handler:    _Quota_Set_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "ringfence/v1/access.proto",
+}

@@ -1,13 +1,13 @@
-//! `ringfence.v1.Access`.
+//! `ringfence.v1.Access` and `ringfence.v1.Quota`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_core::{
     Refusal, Span,
-    access::{Access as Everything, AccessAnswer, AccessChange, Rights, Role, Rule, User},
+    access::{Access as Everything, AccessAnswer, AccessChange, Quotas, Rights, Role, Rule, User},
 };
-use ringfence_proto::v1::{self, access_server};
+use ringfence_proto::v1::{self, access_server, quota_server};
 use ringfence_service::{
     Freshness, Service, ServiceError,
     authorization::Need,
@@ -116,7 +116,7 @@ impl access_server::Access for Access {
 
     async fn show(&self, _: Request<v1::AccessShowRequest>) -> Reply<v1::AccessShowResponse> {
         let (access, header) = self.service.read(&Everything, Freshness::Linearizable).await.map_err(status)?;
-        let AccessAnswer { revision, enforced, users, roles, with_old_password } = access;
+        let AccessAnswer { revision, enforced, users, roles, quotas, with_old_password } = access;
         let uses = match with_old_password.is_empty() {
             true => OldPasswordUses::default(),
             false => password_uses::of_old_passwords(&self.service, &self.members).await.map_err(status)?,
@@ -134,6 +134,7 @@ impl access_server::Access for Access {
             revision,
             users: users.iter().map(|known| user(known)).collect(),
             roles: roles.iter().map(|role| role_to(role)).collect(),
+            quotas: quotas.into_iter().map(quotas_to).collect(),
             uses_since_wall_ms: uses.since_wall_ms,
         }))
     }
@@ -172,6 +173,29 @@ impl access_server::Access for Access {
     async fn enforce(&self, request: Request<v1::AccessEnforceRequest>) -> Reply<v1::AccessChangeResponse> {
         self.changed(self.service.enforce_rules(request.into_inner().enforced).await)
     }
+}
+
+#[ringfence_async_impl::async_impl]
+impl quota_server::Quota for Access {
+    async fn set(&self, request: Request<v1::QuotaSetRequest>) -> Reply<v1::AccessChangeResponse> {
+        let v1::QuotaSetRequest { set, remove } = request.into_inner();
+        let v1::RoleQuotas { role, requests, watches, sessions, keys, bytes } = set.unwrap_or_default();
+        let set = Quotas { requests, watches, sessions, keys, bytes };
+        if !remove.iter().all(|name| set.named().contains(&(name, None))) {
+            return Err(invalid("remove may name requests, watches, sessions, keys and bytes, unless they are set"));
+        }
+        let is_kept = |name: &str| !remove.iter().any(|removed| removed == name);
+        self.change(|access| {
+            let present = access.quotas.get(&role).copied().unwrap_or_default();
+            let quotas = set.combine(present, |name, new, old| new.or(old.filter(|_| is_kept(name))));
+            Ok(AccessChange::SetQuotas { role: role.clone(), quotas })
+        })
+        .await
+    }
+}
+
+fn quotas_to((role, Quotas { requests, watches, sessions, keys, bytes }): (String, Quotas)) -> v1::RoleQuotas {
+    v1::RoleQuotas { role, requests, watches, sessions, keys, bytes }
 }
 
 /// Applies a request's changes to a user, and keeps the fields that the request doesn't mention.

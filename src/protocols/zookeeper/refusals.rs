@@ -57,7 +57,9 @@ impl fmt::Display for Limit {
             Self::RequestBytes(limit) => {
                 return write!(f, "it is over the limit of {limit} bytes; raise zookeeper_request_bytes_max");
             }
-            Self::WatchesOfUser => return write!(f, "its user's watches are at their limit; raise watches_each"),
+            Self::WatchesOfUser => {
+                return write!(f, "its user's watches are at their limit; raise watches_each, or its role's quota");
+            }
             Self::Quota(path, quota) => {
                 return write!(f, "{path:.200} would pass its hard quota of {quota}; raise it with zkCli's setquota");
             }
@@ -113,8 +115,8 @@ impl From<Limit> for Refused {
 /// the setting for that limit.
 pub fn setting_of(error: &ServiceError) -> Option<&'static str> {
     match error {
-        ServiceError::Full { what: "keys", .. } => Some("the setting is keys_each"),
-        ServiceError::Full { .. } => Some("the setting is bytes_each"),
+        ServiceError::Full { what: "keys", .. } => Some("the setting is keys_each, or a role's quota"),
+        ServiceError::Full { .. } => Some("the setting is bytes_each, or a role's quota"),
         ServiceError::Write(WriteError::StateFull { .. }) => Some("the setting is state_bytes_max"),
         ServiceError::Refused(Refusal::LimitExceeded { .. }) => Some(FIXED),
         _ => None,

@@ -54,7 +54,7 @@ type Connections = BTreeSet<u64>;
 
 struct Watcher {
     client: Arc<Client>,
-    watches: ByPath<(Option<Box<WatchPlace>>, OpenWatch)>,
+    watches: ByPath<(WatchPlace, OpenWatch)>,
     bytes: usize,
     /// The number of the last event sent to this client. This number keeps the client from getting
     /// an event twice when several of its watches match.
@@ -109,7 +109,7 @@ impl Table {
         if self.bytes >= *WATCH_BYTES_SHARED {
             return Err(Limit::WatchesOfMember.into());
         }
-        let place = service.count_watch().map_err(|_| Limit::WatchesOfUser)?.map(Box::new);
+        let place = service.count_watch().map_err(|_| Limit::WatchesOfUser)?;
         let entry = self.paths[kind as usize].entry(path.into());
         watcher.watches[kind as usize].insert(entry.key().clone(), (place, service.meter().open_watch()));
         entry.or_default().insert(connection);

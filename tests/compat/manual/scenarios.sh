@@ -104,6 +104,14 @@ clients-ask-too-much() {
         quote clients-ask-too-much "sort bytes"
     } | grep ^web
     follow clients-ask-too-much 2
+    prints "1000 requests a second" ringfence role show app
+}
+
+quotas() {
+    {
+        follow quotas
+    } >shown
+    [[ $(grep ^quotas shown | tail -1) == "quotas   1000 watches, 200 sessions, 100000 keys, 50.0MiB" ]]
 }
 
 the-state-is-full() {

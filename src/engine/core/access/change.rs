@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AccessChange, Caller, Role, Rule, Rules, User};
+use super::{AccessChange, Caller, Quotas, Role, Rule, Rules, User};
 use crate::check::{check_limit, check_span};
 use crate::levels::LEVEL_ACCESS;
 use crate::limits::{
-    PASSWORD_HASH_BYTES_MAX, PRINCIPAL_BYTES_MAX, ROLES_MAX, RULES_PER_ROLE_MAX, USER_ROLES_MAX, USERS_MAX,
+    PASSWORD_HASH_BYTES_MAX, PRINCIPAL_BYTES_MAX, QUOTA_RATE_MAX, ROLES_MAX, RULES_PER_ROLE_MAX, USER_ROLES_MAX,
+    USERS_MAX,
 };
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
@@ -37,9 +38,19 @@ impl AccessChange {
             Self::AddPassword { password, .. } => {
                 check_limit("password hash bytes", password.len(), PASSWORD_HASH_BYTES_MAX)
             }
+            Self::SetQuotas { quotas, .. } => check_quotas(quotas),
             Self::RetirePassword(_) | Self::DeleteUser(_) | Self::DeleteRole(_) | Self::Enforce(_) => Ok(()),
         }
     }
+}
+
+fn check_quotas(quotas: &Quotas) -> Result<(), Refusal> {
+    // An admin with such a quota couldn't remove it again.
+    if quotas.requests == Some(0) {
+        return Err(Refusal::InvalidArgument("a quota must allow at least one request a second".to_owned()));
+    }
+    let requests = usize::try_from(quotas.requests.unwrap_or(0)).unwrap_or(usize::MAX);
+    check_limit("requests a second in a quota", requests, QUOTA_RATE_MAX)
 }
 
 impl Rules {
@@ -88,7 +99,16 @@ impl Rules {
                 rules.roles.insert(role.name.clone(), Arc::new(Role { name: role.name.clone(), rules: own }));
                 check_limit("roles", rules.roles.len(), ROLES_MAX)?;
             }
+            AccessChange::SetQuotas { role, quotas } => {
+                self.roles.get(role).ok_or_else(|| Refusal::RoleUnknown(role.clone()))?;
+                if *quotas == Quotas::default() {
+                    rules.quotas.remove(role);
+                } else {
+                    rules.quotas.insert(role.clone(), *quotas);
+                }
+            }
             AccessChange::DeleteRole(name) => {
+                rules.quotas.remove(name);
                 rules.roles.remove(name).ok_or_else(|| Refusal::RoleUnknown(name.clone()))?;
                 let had: Vec<_> = rules.users.values().filter(|user| user.roles.contains(name)).cloned().collect();
                 for user in had {

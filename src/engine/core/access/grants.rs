@@ -1,6 +1,6 @@
 //! A principal's permissions, merged from the rules of all its roles.
 
-use super::{Rights, Rules};
+use super::{Quotas, Rights, Rules};
 use crate::command::Span;
 use crate::keyspace::span::{Interval, IntervalSet};
 use crate::query::Query;
@@ -16,6 +16,8 @@ pub struct Grants {
     pub rules: u64,
     /// Whether the principal is a user with at least one role.
     pub known: bool,
+    /// The quotas that the principal's roles set.
+    pub quotas: Quotas,
     admin: bool,
     read: IntervalSet,
     write: IntervalSet,
@@ -59,7 +61,7 @@ impl Rules {
     pub fn grants(&self, principal: &str) -> Grants {
         let known = self.users.get(principal).is_some_and(|user| !user.roles.is_empty());
         let (rules, admin) = (self.revision, self.is_admin(principal));
-        let mut grants = Grants { rules, known, admin, ..Grants::default() };
+        let mut grants = Grants { rules, known, admin, quotas: self.quotas_of(principal), ..Grants::default() };
         for rule in self.rules_of(principal) {
             let (keys, Rights { read, write, lock, .. }) = (Interval::from(&rule.span), rule.rights);
             for (has, granted) in [(read, &mut grants.read), (write, &mut grants.write), (lock, &mut grants.lock)] {
@@ -69,6 +71,13 @@ impl Rules {
             }
         }
         grants
+    }
+
+    /// Of the roles that set a quota, the largest counts.
+    fn quotas_of(&self, principal: &str) -> Quotas {
+        let roles = self.users.get(principal).into_iter().flat_map(|user| &user.roles);
+        let all = roles.filter_map(|role| self.quotas.get(role));
+        all.fold(Quotas::default(), |most, quotas| most.combine(*quotas, |_, one, other| one.max(other)))
     }
 }
 

@@ -14,6 +14,7 @@
 mod change;
 mod grants;
 mod queries;
+mod quotas;
 mod revocations;
 mod rules;
 mod sessions;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use grants::{Grants, GrantsOf, InForce, InForceAnswer};
 pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, PasswordsOf, UserNamed};
+pub use quotas::Quotas;
 pub(crate) use rules::Rules;
 pub use rules::{AccessChange, Caller, Revoked, Rights, Role, Rule, User};
-pub use sessions::{ActsFor, MayClose, MayUse, SessionOwner, SessionOwnerAnswer};
+pub use sessions::{ActsFor, MayClose, MayUse, SessionOwner, SessionOwnerAnswer, SessionsOf};

@@ -1,9 +1,11 @@
 //! Queries about users, roles and their rights.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Quotas;
 use super::rules::{Rights, Role, Rules, User};
 use crate::command::Span;
 use crate::query::Query;
@@ -59,6 +61,8 @@ pub struct AccessAnswer {
     pub users: Vec<Arc<User>>,
     /// All roles.
     pub roles: Vec<Arc<Role>>,
+    /// The quotas of the roles that have any.
+    pub quotas: BTreeMap<String, Quotas>,
     /// The sorted names of the users that have an old password.
     pub with_old_password: Vec<String>,
 }
@@ -105,6 +109,7 @@ impl Query for Access {
         let Rules { revision, enforced, users, roles, old_passwords, .. } = &state.rules;
         let with_old_password = old_passwords.keys().cloned().collect();
         let (users, roles) = (users.values().cloned().collect(), roles.values().cloned().collect());
-        Ok(AccessAnswer { revision: *revision, enforced: *enforced, users, roles, with_old_password })
+        let quotas = state.rules.quotas.iter().map(|(role, quotas)| (role.clone(), *quotas)).collect();
+        Ok(AccessAnswer { revision: *revision, enforced: *enforced, users, roles, quotas, with_old_password })
     }
 }

@@ -37,7 +37,7 @@ impl Rules {
                     Vec::new()
                 }
             },
-            AccessChange::AddPassword { .. } => Vec::new(),
+            AccessChange::AddPassword { .. } | AccessChange::SetQuotas { .. } => Vec::new(),
             AccessChange::RetirePassword(name) => vec![user(name)],
             AccessChange::DeleteUser(name) => {
                 self.revocations.remove(&user(name));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
+use super::Quotas;
 use crate::keyspace::selection::Span;
 use crate::keyspace::span::Interval;
 
@@ -88,6 +89,13 @@ pub enum AccessChange {
     DeleteUser(String),
     /// Add a role, or replace the one with this name.
     PutRole(Role),
+    /// Replace a role's quotas. They stay when the role's rules are replaced.
+    SetQuotas {
+        /// The role's name.
+        role: String,
+        /// All of its quotas.
+        quotas: Quotas,
+    },
     /// Remove a role, and take it away from every user that has it.
     DeleteRole(String),
     /// Turn enforcement of the rules on or off.
@@ -114,6 +122,8 @@ pub(crate) struct Rules {
     pub enforced: bool,
     pub users: OrdMap<String, Arc<User>>,
     pub roles: OrdMap<String, Arc<Role>>,
+    /// The quotas of the roles that have any.
+    pub quotas: OrdMap<String, Quotas>,
     /// The hashes of the passwords that still count beside their users' present ones.
     pub old_passwords: OrdMap<String, Bytes>,
     /// The revision of the rules at each caller's last loss.

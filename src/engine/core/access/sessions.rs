@@ -10,6 +10,7 @@ use crate::preconditions::find_session;
 use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::sessions::Session;
+use crate::sessions::owners::OwnedSessions;
 use crate::state::State;
 
 /// The ways to act for a session.
@@ -98,6 +99,19 @@ impl Query for SessionOwner {
             is_machine: session.is_machines(),
             kind: session.kind,
         })
+    }
+}
+
+/// Counts the sessions that a user owns. The empty name has those of the anonymous user, and those
+/// without an owner.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionsOf<'a>(pub &'a str);
+
+impl Query for SessionsOf<'_> {
+    type Answer = OwnedSessions;
+
+    fn answer(&self, state: &State) -> Result<OwnedSessions, Refusal> {
+        Ok(state.sessions.owners.get(self.0))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //!
-//! - Every session appears once in the deadline index, and is counted once in the index of TTLs.
+//! - Every session appears once in the deadline index, and is counted once in the index of TTLs
+//!   and once for its owner.
 //! - A session's key list holds exactly the live keys that are bound to the session, including
 //!   claims with their tokens.
 //! - A renewal only moves a deadline forward, and a deadline is at most one TTL ahead of the clock.
@@ -15,6 +16,7 @@ pub(crate) mod first_reply;
 pub(crate) mod holders;
 mod kept;
 pub(crate) mod lifecycle;
+pub(crate) mod owners;
 mod restore_wait;
 pub(crate) mod retry;
 pub(crate) mod single_writes;
@@ -26,6 +28,7 @@ use imbl::{OrdMap, OrdSet};
 use self::bound_keys::BoundKeys;
 use self::first_reply::FirstReply;
 use self::kept::KeptReplies;
+use self::owners::{Counted, Owners};
 use self::retry::Retries;
 use crate::command::{OpenSession, Opener, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
@@ -42,6 +45,7 @@ pub(crate) struct Sessions {
     /// The sessions' approximate memory use; see [`Session::memory`].
     memory: u64,
     kept: KeptReplies,
+    pub owners: Owners,
     /// The number of attached sessions.
     pub attached: usize,
 }
@@ -117,6 +121,10 @@ impl Session {
         Ok(first)
     }
 
+    fn counted(&self) -> Counted<'_> {
+        (self.opener != Some(Opener::Machine)).then_some((&self.principal, &self.owner))
+    }
+
     /// Estimates the session's memory use, excluding its keys. The memory for a key's binding to
     /// the session is counted with the key.
     fn memory(&self) -> u64 {
@@ -134,10 +142,22 @@ impl Sessions {
         self.by_id.get(&id).map(|timed| (&*timed.session, timed.deadline_ms))
     }
 
-    /// Use this method only to change a session's keys, connection or opener. To move the deadline,
+    /// Use this method only to change a session's keys or connection. To move the deadline,
     /// use [`Self::renew`]. To change the retry table, use [`Self::retries`].
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.by_id.get_mut(&id).map(|timed| Arc::make_mut(&mut timed.session))
+    }
+
+    /// Gives a session another owner.
+    pub fn change_owner(&mut self, id: SessionId, principal: &str, opener: Option<Opener>) {
+        let Some(timed) = self.by_id.get_mut(&id) else { return };
+        let session = Arc::make_mut(&mut timed.session);
+        self.owners.remove(session.counted());
+        self.memory -= session.memory();
+        session.principal = Arc::from(principal);
+        session.opener = opener;
+        self.memory += session.memory();
+        self.owners.add(session.counted());
     }
 
     /// Changes a session's retry table, and updates the memory count. `None` if the session is
@@ -183,6 +203,7 @@ impl Sessions {
         *self.ttls.entry(session.ttl_ms).or_insert(0) += 1;
         self.memory += session.memory();
         self.kept.resize(id, 0, session.retries.bytes());
+        self.owners.add(session.counted());
         self.attached += usize::from(session.kind == SessionKind::Attached);
         self.by_id.insert(id, Timed { deadline_ms, ttl_ms: session.ttl_ms, session: Arc::new(session) });
     }
@@ -195,6 +216,7 @@ impl Sessions {
         debug_assert!(session.keys.is_empty(), "a session's keys are deleted before the session");
         self.memory = self.memory.saturating_sub(session.memory());
         self.kept.resize(id, session.retries.bytes(), 0);
+        self.owners.remove(session.counted());
         self.attached -= usize::from(session.kind == SessionKind::Attached);
         self.deadlines.remove(&(deadline_ms, id));
         let same = self.ttls.get(&session.ttl_ms).copied().unwrap_or(0);
@@ -272,6 +294,11 @@ impl Sessions {
         self.iter().for_each(|(id, session)| kept.resize(id, 0, session.retries.bytes()));
         if kept != self.kept {
             return Err("the count of kept replies doesn't match the sessions".to_owned());
+        }
+        let mut owners = Owners::default();
+        self.iter().for_each(|(_, session)| owners.add(session.counted()));
+        if owners != self.owners {
+            return Err("the owners' counts don't match the sessions".to_owned());
         }
         let attached = self.iter().filter(|(_, session)| session.kind == SessionKind::Attached).count();
         if attached != self.attached {

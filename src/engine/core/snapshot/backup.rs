@@ -25,7 +25,7 @@ use std::ops::Bound;
 use super::restore::REVISION_MAX;
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
-use crate::levels::LEVEL_LARGE_TREE;
+use crate::levels::{LEVEL_LARGE_TREE, LEVEL_QUOTAS, file_format};
 use crate::state::State;
 use crate::step::Step;
 
@@ -50,10 +50,16 @@ pub enum BadJump {
 }
 
 impl State {
-    /// Returns the [level](crate::levels) of a backup. Later levels add only records that a backup
-    /// omits, so the last release can read it. The restored cluster raises its level again.
+    /// Returns the [level](crate::levels) of a backup. Of the records of later levels, a backup has
+    /// only quotas. The restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
         self.level.min(LEVEL_LARGE_TREE)
+    }
+
+    /// Returns the format of a backup. The last release can read it, unless it has quotas, which
+    /// that release would lose.
+    pub fn backup_format(&self) -> u32 {
+        file_format(if self.rules.quotas.is_empty() { self.backup_level() } else { LEVEL_QUOTAS })
     }
 
     /// Returns a new cluster's first state, whose revision is the backup's revision plus `jump`.

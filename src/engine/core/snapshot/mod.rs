@@ -10,8 +10,8 @@
 //!    replies to the writes without a session, sorted by id.
 //! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
 //!    followed by its calls.
-//! 6. The roles, the users, their old passwords and the revocations, sorted by name. Then the nodes
-//!    and the expiry times, sorted by key.
+//! 6. The roles, their quotas, the users, their old passwords and the revocations, sorted by name.
+//!    Then the nodes and the expiry times, sorted by key.
 //! 7. The instance id, the record of [`Holders`], then one [`Trailer`].
 //!
 //! Indexes, owners and counters are derived from these records. Records are plain values that the
@@ -31,7 +31,7 @@ use bytes::Bytes;
 
 pub use self::restore::Damaged;
 
-use crate::access::{Revoked, Role, User};
+use crate::access::{Quotas, Revoked, Role, User};
 use crate::author::Author;
 use crate::claims::calls::Call;
 use crate::claims::keys::claim_key;
@@ -74,6 +74,8 @@ pub enum Record {
     Calls(Vec<Call>),
     /// One role.
     Role(Arc<Role>),
+    /// A role's name, and its quotas. A backup has them too, and then a newer format.
+    Quotas(String, Quotas),
     /// One user. Roles precede users.
     User(Arc<User>),
     /// A user's name, and the hash of its old password. Backups omit it.
@@ -264,6 +266,7 @@ impl State {
         #[cfg(madsim)]
         let claims = claims.filter(|_| !ringfence_probes::plant!(QueueMissingInSnapshot));
         let roles = self.rules.roles.values().map(|role| Record::Role(role.clone()));
+        let roles = roles.chain(self.rules.quotas.iter().map(|(role, quotas)| Record::Quotas(role.clone(), *quotas)));
         let users = self.rules.users.values().map(|user| Record::User(user.clone()));
         let old = self.rules.old_passwords.iter().map(|(user, hash)| Record::OldPassword(user.clone(), hash.clone()));
         let revocations = self.rules.revocations.iter().map(|(whom, at)| Record::Revocation(whom.clone(), *at));

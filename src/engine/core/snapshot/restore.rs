@@ -86,7 +86,7 @@ impl Restoring {
             Record::Session(_) | Record::Opener(..) | Record::Remembered(_) | Record::SingleWrite(_) => 2,
             Record::Permits(_) => 3,
             Record::Claim(_) | Record::Calls(_) => 4,
-            Record::Role(_) => 5,
+            Record::Role(_) | Record::Quotas(..) => 5,
             Record::User(_) | Record::OldPassword(..) | Record::Revocation(..) => 6,
             Record::Node(..) => 7,
             Record::End(..) => 8,
@@ -115,6 +115,7 @@ impl Restoring {
             Record::Claim(claim) => self.claim(&claim),
             Record::Calls(calls) => self.calls(calls),
             Record::Role(role) => self.access(AccessChange::PutRole(Role::clone(&role))),
+            Record::Quotas(role, quotas) => self.access(AccessChange::SetQuotas { role, quotas }),
             Record::User(user) => self.access(AccessChange::PutUser(User::clone(&user))),
             Record::OldPassword(user, password) => self.old_password(user, password),
             Record::Revocation(revoked, revision) => self.revocation(revoked, revision),
@@ -192,11 +193,11 @@ impl Restoring {
     }
 
     fn opener(&mut self, id: SessionId, opener: Opener) -> Result<(), String> {
-        let session = self.state.sessions.get_mut(id).ok_or_else(|| unknown(id))?;
+        let session = self.state.sessions.get(id).ok_or_else(|| unknown(id))?;
         if self.state.level < LEVEL_OWNERS || !session.principal.is_empty() || session.opener.is_some() {
             return Err(format!("session {id} has two owners, or an opener below its level"));
         }
-        session.opener = Some(opener);
+        self.state.sessions.change_owner(id, "", Some(opener));
         Ok(())
     }
 
@@ -221,6 +222,7 @@ impl Restoring {
         let (name, is_there) = match &record {
             AccessChange::PutUser(user) => (&user.name, rules.users.contains_key(&user.name)),
             AccessChange::PutRole(role) => (&role.name, rules.roles.contains_key(&role.name)),
+            AccessChange::SetQuotas { role, .. } => (role, rules.quotas.contains_key(role)),
             _ => return Ok(()),
         };
         if is_there {

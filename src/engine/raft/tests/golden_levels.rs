@@ -7,7 +7,7 @@ use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
     Caller, Claim, Command, Entry, JobOutcome, Mode, Op, OpenSession, Opener, Put, PutClaim, Refusal, Remark, Reply,
     Request, RequestId, SessionId, SessionKind, State, Txn, WriteId, Writer,
-    access::{AccessChange, User},
+    access::{Access, AccessChange, Quotas, User},
     calls::{Call, CallClaims},
     query::Stats,
     snapshot::Record,
@@ -166,13 +166,18 @@ fn level_6() {
 #[test]
 fn level_7() {
     let open = |id, opener| Command::OpenSession(OpenSession { opener: Some(opener), ..OpenSession::new(id, 500, "") });
+    let role = Command::ChangeAccess(AccessChange::PutRole(samples::role()));
+    let quotas = Quotas { requests: Some(1), watches: Some(0), sessions: None, keys: Some(3), bytes: Some(4) };
     let commands = [
         Command::RaiseLevel { level: 7 },
         open(SessionId(8), Opener::Anonymous),
         open(SessionId(9), Opener::Machine),
         Command::Tree(Tree { ids: vec![Identity::SaslSuper], ..Tree::default() }),
+        Command::ChangeAccess(AccessChange::SetQuotas { role: samples::role().name, quotas }),
     ];
     let mut state = state();
+    state.apply(&Entry { requests: vec![commands[0].clone().into(), role.into()], ..Entry::default() });
+    assert_eq!(state.backup_format(), 3);
     let mut requests = Vec::from(commands.map(Request::from));
     for remark in [Remark::GaveUp("max-hold".into()), Remark::Forced(String::new()), Remark::Stopped("gzip".into())] {
         requests.push(Request { remark: Some(Box::new(remark)), ..Command::AdvanceRevision { to: 0 }.into() });
@@ -189,6 +194,9 @@ fn level_7() {
     assert!(State::restore(decoded).unwrap().records().map(Result::unwrap).eq(records));
     let is_opener = |record| matches!(record, Ok(Record::Opener(..)));
     assert!(state.records().any(is_opener) && !state.backup_records().any(is_opener));
+    let saved = State::restore(state.backup_records().map(Result::unwrap)).unwrap();
+    assert_eq!(saved.read(&Access).unwrap().quotas[&samples::role().name], quotas);
+    assert_eq!(state.backup_format(), ringfence_proto::backup::FORMAT, "older versions would lose the quotas");
 }
 
 fn check_log(level: u32, requests: &[Request]) {

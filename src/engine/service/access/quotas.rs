@@ -1,15 +1,18 @@
-//! Per-user quotas on this member, if the operator sets any. Renewals aren't counted, so a quota
-//! never makes a session expire.
+//! Enforces each user's quotas: those of its roles, or else this member's settings. Renewals aren't
+//! counted, so a quota never makes a session expire.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use ringfence_core::Request;
+use ringfence_core::{
+    Command, RECORD_SESSION, Request,
+    access::{Quotas, SessionOwner, SessionsOf},
+};
 use ringfence_replica::Replica;
 use tokio::time::Instant;
 
 use super::{
-    authorization::Principal,
+    authorization::{Need, Principal, everything},
     usage::{Amount, Excess, Usage},
 };
 use crate::{
@@ -25,7 +28,7 @@ const USERS_MAX: usize = 10_000;
 /// Maximum number of refused users in the status.
 const NAMES_MAX: usize = 100;
 
-/// The limits for each user; `None` means unlimited.
+/// The member's limits for each user; `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Most {
     /// Maximum reads and writes per second.
@@ -42,8 +45,7 @@ pub struct Most {
 pub struct Bounds {
     most: Most,
     users: Arc<Mutex<BTreeMap<String, UserUsage>>>,
-    /// The counts of keys and bytes. `None` if there is no quota on keys and none on bytes.
-    usage: Option<Arc<Usage>>,
+    usage: Arc<Usage>,
 }
 
 struct UserUsage {
@@ -51,7 +53,8 @@ struct UserUsage {
     /// `1 / requests_per_second` seconds. A request is refused if it would move this time more than
     /// a second into the future.
     busy_until: Instant,
-    watches: u32,
+    /// Each open watch holds a clone.
+    watches: Arc<()>,
     refused: Option<Refused>,
 }
 
@@ -64,43 +67,76 @@ struct Refused {
 
 impl UserUsage {
     fn new(now: Instant) -> Self {
-        Self { busy_until: now, watches: 0, refused: None }
+        Self { busy_until: now, watches: Arc::default(), refused: None }
+    }
+
+    fn open_watches(&self) -> usize {
+        Arc::strong_count(&self.watches) - 1
     }
 }
 
 /// A guard that counts one open watch against its user's quota.
 pub struct WatchPlace {
-    quotas: Bounds,
-    name: String,
+    _share: Option<Arc<()>>,
+}
+
+/// Returns the quotas that a caller's roles set, or `None` if no quota binds the caller.
+///
+/// The machine token has none, so that an operator can always get in. A forged token is refused
+/// anyway, and must not use up the quota of the user that it names.
+fn of_roles(replica: &Replica, principal: &Principal) -> Option<Quotas> {
+    if principal.has_the_machine() {
+        return None;
+    }
+    if replica.rules().enforced { principal.quotas(replica) } else { Some(Quotas::default()) }
+}
+
+fn narrow(limit: u64) -> u32 {
+    u32::try_from(limit).unwrap_or(u32::MAX)
+}
+
+/// Returns the excess if an entry would give a user more than `limit` sessions.
+fn excess_of_sessions(limit: u64, replica: &Replica, user: &str, entry: &[Request]) -> Option<Excess> {
+    let is_new = |request: &&Request| {
+        matches!(&request.command, Command::OpenSession(opened) if opened.owner != RECORD_SESSION
+            && opened.principal == user
+            && !replica.read(&SessionOwner(opened.id)).is_ok_and(|owner| *owner.principal == *user))
+    };
+    let new = Some(entry.iter().filter(is_new).count() as u64).filter(|new| *new > 0)?;
+    let actual = replica.read(&SessionsOf(user)).ok()?.others;
+    (actual + new > limit).then_some(Excess { what: "sessions", limit, actual })
 }
 
 impl Bounds {
     pub fn new(most: Most) -> Self {
-        let usage = (most.keys.is_some() || most.bytes.is_some()).then(Arc::default);
-        Self { most, usage, ..Self::default() }
+        Self { most, ..Self::default() }
     }
 
-    /// Starts counting keys and bytes, if there is a quota on either.
-    pub(crate) fn follow(&self, member: &Member) {
-        self.usage.iter().for_each(|usage| usage.follow(&member.replica, &member.stopping));
-    }
-
-    /// Checks that an entry's writes stay within the caller's quotas of keys and bytes. Before
-    /// refusing, catches up with the cluster and checks again, since the caller may have deleted
-    /// keys through another member.
+    /// Checks that an entry's writes stay within the caller's quotas of sessions, keys and bytes.
+    /// Before refusing, catches up with the cluster and checks again, since the caller may have
+    /// made room through another member.
     pub(crate) async fn allow(&self, member: &Member, principal: &Principal, entry: &[Request]) -> Result<()> {
-        if self.usage.is_none() || !member.replica.rules().enforced {
+        let replica = &member.replica;
+        if !replica.rules().enforced {
             return Ok(());
         }
-        member.confirm(|| self.growth(principal, &member.replica, entry)).await
+        let (sessions, data) = self.stored_max(replica, principal);
+        if sessions.is_none() && data.is_none() {
+            return Ok(());
+        }
+        if data.is_some() && Usage::may_grow(entry) {
+            Box::pin(self.usage.prepare(replica)).await;
+        }
+        member.confirm(|| self.growth(principal, replica, entry)).await
     }
 
     /// Counts a request against the caller's rate.
     ///
     /// # Errors
     /// [`ServiceError::Bounded`]. A refused request isn't counted.
-    pub(crate) fn request(&self, principal: &Principal) -> Result<()> {
-        let Some(limit) = self.most.requests_per_second else { return Ok(()) };
+    pub(crate) fn request(&self, replica: &Replica, principal: &Principal) -> Result<()> {
+        let Some(quotas) = of_roles(replica, principal) else { return Ok(()) };
+        let Some(limit) = quotas.requests.map(narrow).or(self.most.requests_per_second) else { return Ok(()) };
         self.count(principal, limit, "requests a second", |user, now| {
             let busy_until = user.busy_until.max(now) + SECOND / limit;
             let wait = (busy_until - now).saturating_sub(SECOND);
@@ -111,26 +147,40 @@ impl Bounds {
         })
     }
 
-    /// Counts a watch until the returned guard is dropped.
-    pub(crate) fn watch(&self, principal: &Principal) -> Result<Option<WatchPlace>> {
-        let Some(limit) = self.most.watches.filter(|_| !principal.has_the_machine()) else { return Ok(None) };
+    /// Counts a watch until the returned guard is dropped. It counts without a quota too, because
+    /// the user may get one while the watch is open.
+    pub(crate) fn watch(&self, replica: &Replica, principal: &Principal) -> Result<WatchPlace> {
+        let mut place = WatchPlace { _share: None };
+        let Some(quotas) = of_roles(replica, principal) else { return Ok(place) };
+        let limit = quotas.watches.map(narrow).or(self.most.watches).unwrap_or(u32::MAX);
         self.count(principal, limit, "watches", |user, _| {
-            let is_full = user.watches >= limit;
-            user.watches += u32::from(!is_full);
-            if is_full { SECOND } else { Duration::ZERO }
+            if user.open_watches() >= limit as usize {
+                return SECOND;
+            }
+            place = WatchPlace { _share: Some(user.watches.clone()) };
+            Duration::ZERO
         })?;
-        Ok(Some(WatchPlace { quotas: self.clone(), name: principal.name().to_owned() }))
+        Ok(place)
+    }
+
+    /// Returns the caller's limit of sessions, and its limits of keys and bytes.
+    fn stored_max(&self, replica: &Replica, principal: &Principal) -> (Option<u64>, Option<Amount>) {
+        let Some(quotas) = of_roles(replica, principal) else { return (None, None) };
+        // The member's settings are for everybody, so they spare the users that count all keys.
+        let setting = |most: Option<u64>| most.filter(|_| !principal.has(replica, &Need::Write(everything())));
+        let keys = quotas.keys.or_else(|| setting(self.most.keys));
+        let bytes = quotas.bytes.or_else(|| setting(self.most.bytes));
+        let most = |most: Option<u64>| most.and_then(|most| i64::try_from(most).ok()).unwrap_or(i64::MAX);
+        (quotas.sessions, keys.or(bytes).map(|_| Amount { keys: most(keys), bytes: most(bytes) }))
     }
 
     /// Checks that an entry's writes stay within the caller's quotas, according to the locally
     /// applied state.
     fn growth(&self, principal: &Principal, replica: &Replica, entry: &[Request]) -> Result<()> {
-        let Some(usage) = &self.usage else { return Ok(()) };
-        let most = |most: Option<u64>| most.and_then(|most| i64::try_from(most).ok()).unwrap_or(i64::MAX);
-        let most = Amount { keys: most(self.most.keys), bytes: most(self.most.bytes) };
-        let Some(Excess { what, limit, actual }) = usage.excess(most, replica, principal, entry) else {
-            return Ok(());
-        };
+        let (sessions, data) = self.stored_max(replica, principal);
+        let excess = sessions.and_then(|limit| excess_of_sessions(limit, replica, principal.name(), entry));
+        let excess = excess.or_else(|| self.usage.excess(data?, replica, principal, entry));
+        let Some(Excess { what, limit, actual }) = excess else { return Ok(()) };
         let (now, principal) = (Instant::now(), principal.name().to_owned());
         let mut all = self.users.lock();
         let user = all.entry(principal.clone()).or_insert_with(|| UserUsage::new(now));
@@ -147,13 +197,9 @@ impl Bounds {
         what: &'static str,
         take: impl FnOnce(&mut UserUsage, Instant) -> Duration,
     ) -> Result<()> {
-        // The machine token has no quota, so that an operator can always get in.
-        if principal.has_the_machine() {
-            return Ok(());
-        }
         let (mut all, now) = (self.users.lock(), Instant::now());
         if all.len() >= USERS_MAX && !all.contains_key(principal.name()) {
-            all.retain(|_, user| user.watches > 0 || user.busy_until > now);
+            all.retain(|_, user| user.open_watches() > 0 || user.busy_until > now);
         }
         let user = all.entry(principal.name().to_owned()).or_insert_with(|| UserUsage::new(now));
         let wait = take(user, now);
@@ -177,19 +223,16 @@ impl Bounds {
     }
 }
 
-impl Drop for WatchPlace {
-    fn drop(&mut self) {
-        if let Some(user) = self.quotas.users.lock().get_mut(&self.name) {
-            user.watches -= 1;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use ringfence_core::{
+        access::{AccessChange, User},
+        levels::LEVEL_NEWEST,
+    };
     use tokio::time::advance;
 
     use super::*;
+    use crate::fake::{role, service_at};
 
     fn limits(error: ServiceError) -> (u32, u64) {
         match error {
@@ -200,28 +243,59 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_user_has_its_own_request_rate() {
+        let replica = Replica::default();
         let quotas = Bounds::new(Most { requests_per_second: Some(10), ..Most::default() });
         let (alice, bob) = (Principal::named("alice"), Principal::named("bob"));
-        (0..10).for_each(|_| quotas.request(&alice).unwrap());
-        assert_eq!(limits(quotas.request(&alice).unwrap_err()), (10, 101));
-        quotas.request(&bob).unwrap();
+        (0..10).for_each(|_| quotas.request(&replica, &alice).unwrap());
+        assert_eq!(limits(quotas.request(&replica, &alice).unwrap_err()), (10, 101));
+        quotas.request(&replica, &bob).unwrap();
         assert_eq!(quotas.refused(), ["alice: 10 requests a second"]);
         advance(Duration::from_millis(101)).await;
-        quotas.request(&alice).unwrap();
-        assert!(quotas.request(&alice).is_err());
-        (0..100).for_each(|_| quotas.request(&Principal::of_the_machine()).unwrap());
+        quotas.request(&replica, &alice).unwrap();
+        assert!(quotas.request(&replica, &alice).is_err());
+        (0..100).for_each(|_| quotas.request(&replica, &Principal::of_the_machine()).unwrap());
         advance(REPORTED_FOR).await;
         assert!(quotas.refused().is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_ended_watch_frees_its_quota() {
+        let replica = Replica::default();
         let quotas = Bounds::new(Most { watches: Some(2), ..Most::default() });
         let alice = Principal::named("alice");
-        let (first, _second) = (quotas.watch(&alice).unwrap(), quotas.watch(&alice).unwrap());
-        assert_eq!(limits(quotas.watch(&alice).map(drop).unwrap_err()).0, 2);
+        let (first, _second) = (quotas.watch(&replica, &alice).unwrap(), quotas.watch(&replica, &alice).unwrap());
+        assert_eq!(limits(quotas.watch(&replica, &alice).map(drop).unwrap_err()).0, 2);
         drop(first);
-        let _third = quotas.watch(&alice).unwrap();
-        assert!(quotas.watch(&alice).is_err());
+        let _third = quotas.watch(&replica, &alice).unwrap();
+        assert!(quotas.watch(&replica, &alice).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_largest_quota_of_a_users_roles_replaces_the_setting() {
+        let (cluster, _) = service_at(LEVEL_NEWEST);
+        let (replica, alice) = (&cluster.fake.replica, Principal::named("alice"));
+        let change = |change| drop(cluster.apply([Command::ChangeAccess(change)]));
+        let set = |role: &str, watches| {
+            change(AccessChange::SetQuotas { role: role.into(), quotas: Quotas { watches, ..Quotas::default() } });
+        };
+        cluster.apply([role("one", Vec::new()), role("other", Vec::new())]);
+        let roles = vec!["one".into(), "other".into()];
+        change(AccessChange::PutUser(User { name: "alice".into(), password: "hash".into(), roles }));
+        change(AccessChange::Enforce(true));
+        let quotas = Bounds::new(Most { watches: Some(2), ..Most::default() });
+        let _open = quotas.watch(replica, &alice).unwrap();
+        let room = || (0..9).map_while(|_| quotas.watch(replica, &alice).ok()).collect::<Vec<_>>().len();
+        assert_eq!(room(), 1);
+        set("one", Some(1));
+        assert_eq!(room(), 0);
+        set("other", Some(5));
+        assert_eq!(room(), 4);
+
+        let forged = Principal::proven("alice", u64::MAX, Box::new(|_| false));
+        let _forged = quotas.watch(replica, &forged);
+        assert_eq!(room(), 4);
+        change(AccessChange::DeleteRole("other".into()));
+        set("one", None);
+        assert_eq!(room(), 1);
     }
 }

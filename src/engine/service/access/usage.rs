@@ -4,34 +4,33 @@
 //! may write. The range boundaries of all access rules cut the key space into sections. Each
 //! applied change is counted in its section, and a user's usage is the sum of the sections that the
 //! user may write. The counts are exact on each member, and a write costs one lookup, however many
-//! users there are. All keys are recounted at startup, and whenever the boundaries change.
+//! users there are. All keys are counted when a quota first needs them, and whenever the
+//! boundaries have changed.
 //!
 //! A node's ACL is counted as part of the node's key. Claims of locks and elections aren't counted,
-//! so a user whose quota is used up can still take locks.
+//! so a user whose quota is used up can still take locks. The session of one of `once`'s records
+//! counts as a key of its owner.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     ops::{AddAssign, Bound},
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::{
-    Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, Refusal, Request, Revision, Span, State,
-    Txn,
-    access::{Access, Rule},
+    Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, RECORD_SESSION, Refusal, Request, Revision,
+    Span, State, Txn,
+    access::{Access, Rule, SessionsOf},
     query::Stats,
     tree::{NodeChange, ROOT_KEY},
 };
-use ringfence_replica::{Observer, Replica, Stopping, blocking};
-use tokio::time::{Instant, sleep};
+use ringfence_replica::{Observer, Replica, blocking};
+use tokio::time::Instant;
 
 use super::authorization::{Need, Principal, everything};
 
-/// The interval between checks for changed rules.
-const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a recount is at least this many times as long as the recount took, so recounts
 /// use at most 1 % of a CPU.
 const COUNT_SHARE: u32 = 100;
@@ -94,20 +93,25 @@ impl Amount {
                 let keys = tree.ops.len() as i64;
                 Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
             }
+            Command::OpenSession(opened) if opened.owner == RECORD_SESSION => Self { keys: 1, bytes: 0 },
             _ => Self::default(),
         }
+    }
+
+    fn of_records(state: &State, user: &str) -> Self {
+        Self { keys: state.read(&SessionsOf(user)).unwrap_or_default().records.cast_signed(), bytes: 0 }
     }
 
     /// Returns the usage that the requests would add, by applying them to a clone of the state.
     /// Returns `None` if this dry run fails because the state hasn't yet applied an earlier write
     /// from the same connection.
-    fn added_to(state: &State, requests: &[Request]) -> Option<Self> {
-        let mut state = state.clone();
+    fn added_to(before: &State, user: &str, requests: &[Request]) -> Option<Self> {
+        let mut state = before.clone();
         let outcome = state.apply(&Entry { requests: requests.to_vec(), ..Entry::default() });
         if outcome.replies.iter().any(|reply| matches!(reply, Err(Refusal::PredecessorMissing { .. }))) {
             return None;
         }
-        let mut added = Self::default();
+        let mut added = Self::of_records(&state, user).combine(Self::of_records(before, user), |now, then| now - then);
         let events = outcome.changes.iter().flat_map(|change| &change.events);
         events.for_each(|event| added += Self::added_by(event));
         outcome.nodes.iter().for_each(|node| added += Self::added_by_acl(node));
@@ -235,7 +239,11 @@ fn edges<'a>(rules: impl Iterator<Item = &'a Rule>) -> BTreeSet<Bytes> {
 
 /// The usage counts, kept up to date as entries are applied.
 #[derive(Default)]
-pub struct Usage(Mutex<Counted>);
+pub struct Usage {
+    counted: Mutex<Counted>,
+    /// Held during a count. It has the end of the last one's pause; `None` before the first.
+    turn: Arc<tokio::sync::Mutex<Option<Instant>>>,
+}
 
 #[derive(Default)]
 struct Counted {
@@ -247,7 +255,7 @@ struct Counted {
 
 impl Observer for Usage {
     fn applied(&self, _index: u64, outcome: &Outcome) {
-        let mut counted = self.0.lock();
+        let mut counted = self.counted.lock();
         counted.sections.iter_mut().for_each(|sections| sections.note(&outcome.changes, &outcome.nodes));
         if let Some((changes, nodes)) = &mut counted.since {
             changes.extend_from_slice(&outcome.changes);
@@ -256,65 +264,82 @@ impl Observer for Usage {
     }
 
     fn installed(&self, _index: u64, _state: &State) {
-        *self.0.lock() = Counted::default();
+        *self.counted.lock() = Counted::default();
     }
 }
 
 impl Usage {
-    /// Starts a task that counts this replica's keys until the server stops. Call it inside the
-    /// Tokio runtime.
-    pub fn follow(self: &Arc<Self>, replica: &Arc<Replica>, stopping: &Stopping) {
-        replica.observe(self.clone());
-        let (usage, replica, stopping) = (self.clone(), replica.clone(), stopping.clone());
-        ringfence_replica::spawn(async move {
-            loop {
-                let begun = Instant::now();
-                let (now, counted) = (replica.rules(), usage.0.lock().sections.as_ref().map(|sections| sections.rules));
-                if now.enforced && counted != Some(now.rules) {
-                    let (usage, replica) = (usage.clone(), replica.clone());
-                    // Ignore a failed count: quotas aren't enforced until the next poll counts
-                    // again.
-                    let _ = blocking(move || usage.count(&replica)).await;
-                }
-                let Some(()) = stopping.run(sleep(POLL_EVERY.max(begun.elapsed() * COUNT_SHARE))).await else { return };
-            }
-        });
+    /// Whether these requests may add keys or bytes.
+    pub fn may_grow(entry: &[Request]) -> bool {
+        entry.iter().any(|request| Amount::at_most_by_request(request) != Amount::default())
     }
 
-    fn count(&self, replica: &Replica) {
+    /// Counts the keys, unless the counts fit the present rules. Until the first call, the counts
+    /// cost nothing. While a recount runs or pauses, other callers go on with the former counts.
+    pub async fn prepare(self: &Arc<Self>, replica: &Arc<Replica>) {
+        let counted = || self.counted.lock().sections.as_ref().map(|sections| sections.rules);
+        let turn = match counted() {
+            Some(rules) if rules == replica.rules().rules => return,
+            Some(_) => self.turn.clone().try_lock_owned().ok(),
+            None => Some(self.turn.clone().lock_owned().await),
+        };
+        let Some(mut pause_ends) = turn else { return };
+        if counted().is_some() && pause_ends.is_some_and(|end| Instant::now() < end) {
+            return;
+        }
+        if pause_ends.replace(Instant::now()).is_none() {
+            replica.observe(self.clone());
+        }
+        let (usage, replica) = (self.clone(), replica.clone());
+        // The count has its own task, so that it keeps its turn if the caller leaves.
+        let counting = ringfence_replica::spawn(async move {
+            let begun = Instant::now();
+            // After a failed count, the next write counts again.
+            if matches!(blocking(move || usage.count(&replica)).await, Ok(true)) {
+                *pause_ends = Some(Instant::now() + begun.elapsed() * COUNT_SHARE);
+            }
+        });
+        let _ = counting.await;
+    }
+
+    /// Returns whether it had to visit all keys.
+    fn count(&self, replica: &Replica) -> bool {
         let access = replica.read(&Access).unwrap_or_default();
         let edges = edges(access.roles.iter().flat_map(|role| &role.rules));
         {
-            let mut counted = self.0.lock();
+            let mut counted = self.counted.lock();
             if let Some(sections) = &mut counted.sections
                 && sections.amounts.keys().eq(&edges)
             {
                 sections.rules = access.revision;
-                return;
+                return false;
             }
             counted.since = Some(Default::default());
         }
         let mut sections = Sections::of(&replica.state().1, edges, access.revision);
-        let mut counted = self.0.lock();
+        let mut counted = self.counted.lock();
         // The field `since` is `None` if a snapshot replaced the state during the count. The count
         // is discarded then.
         if let Some((changes, nodes)) = counted.since.take() {
             sections.note(&changes, &nodes);
             counted.sections = Some(sections);
         }
+        true
     }
 
     /// Returns the quota that the requests of one entry would exceed together.
     pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, entry: &[Request]) -> Option<Excess> {
         let mut at_most = Amount::default();
         entry.iter().for_each(|request| at_most += Amount::at_most_by_request(request));
-        if at_most == Amount::default() || principal.has(replica, &Need::Write(everything())) {
+        if at_most == Amount::default() {
             return None;
         }
         let is_upkeep =
             entry.iter().all(|request| matches!(&request.command, Command::Txn(txn) if txn.is_lock_upkeep()));
-        let (has, ceiling) = self.0.lock().sections.as_mut().map(|sections| {
-            let has = sections.sum(replica, principal);
+        let (_, state) = replica.state();
+        let (has, ceiling) = self.counted.lock().sections.as_mut().map(|sections| {
+            let mut has = sections.sum(replica, principal);
+            has += Amount::of_records(&state, principal.name());
             (has, sections.ceiling(principal.name(), has, most, is_upkeep))
         })?;
         let excess = |added: Amount| {
@@ -327,7 +352,7 @@ impl Usage {
         excess(at_most)?;
         // The upper bound exceeds the quota, so do a dry run. Only the state knows which keys are
         // overwritten and which comparisons fail.
-        excess(Amount::added_to(&replica.state().1, entry).unwrap_or(at_most))
+        excess(Amount::added_to(&state, principal.name(), entry).unwrap_or(at_most))
     }
 }
 
@@ -380,7 +405,7 @@ mod tests {
                 let key = *KEYS.choose(&mut random).unwrap();
                 let delete = Op::Delete(Delete::new(Span::Prefix(key.into())));
                 write(&cluster, vec![if random.random() { put(key, random.random_range(0..9)) } else { delete }]);
-                let counted = usage.0.lock().sections.as_mut().unwrap().sum(replica, &alice);
+                let counted = usage.counted.lock().sections.as_mut().unwrap().sum(replica, &alice);
                 assert_eq!(counted, naive(replica, &prefixes), "{prefixes:?}");
             }
         }
@@ -403,8 +428,5 @@ mod tests {
         assert_eq!(excess(keys, vec![Op::Delete(Delete::new(Span::Key("a/1".into()))), put("a/3", 0)]), None);
         assert_eq!(excess(bytes, vec![put("a/1", 3)]), Some("bytes"));
         assert_eq!(excess(bytes, vec![put("a/1", 2)]), None);
-        let root = Principal::named("root");
-        let request = for_principal("root", replica, vec![put("a/3", 0)]);
-        assert_eq!(usage.excess(keys, replica, &root, &[request]), None, "it may write everything");
     }
 }

@@ -75,8 +75,8 @@ impl Service {
 
     /// Counts a watch against the caller's quota, until the returned value is dropped. This is for
     /// watches that the protocol's own code manages.
-    pub fn count_watch(&self) -> Result<Option<WatchPlace>> {
-        self.quotas().watch(self.principal())
+    pub fn count_watch(&self) -> Result<WatchPlace> {
+        self.quotas().watch(&self.member().replica, self.principal())
     }
 
     /// Runs a long read on a blocking thread. The long reads of all protocols share one queue.

@@ -23,7 +23,6 @@ pub struct Callers(Service);
 impl Callers {
     /// Builds the service from all its parts. Must be called inside a tokio runtime.
     pub fn new(member: Member, quotas: Bounds, trail: Option<Trail>, identities: Identities) -> Self {
-        quotas.follow(&member);
         let shared = Shared { member, quotas, audit: Audit(trail), identities };
         Self(Service {
             shared: Arc::new(shared),

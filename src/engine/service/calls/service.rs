@@ -274,7 +274,7 @@ impl Service {
         self.count_key(&need);
         member.taking_part().await?;
         self.require(&need).await?;
-        let place = (self.shared.quotas.watch(&self.principal)?.map(Box::new), self.meter.open_watch());
+        let place = (self.count_watch()?, self.meter.open_watch());
         let mut right = Lasting::new(member, &self.principal, need);
         Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
             let _held_until_the_watch_ends = &place;
@@ -351,7 +351,7 @@ impl Service {
     /// Counts one request against the caller's rate.
     pub fn count_request(&self) -> Result<()> {
         self.note_password_use();
-        if self.counts { self.quotas().request(&self.principal) } else { Ok(()) }
+        if self.counts { self.quotas().request(&self.member().replica, &self.principal) } else { Ok(()) }
     }
 
     pub fn principal(&self) -> &Principal {

@@ -57,6 +57,7 @@ impl Service {
         let (mut access, header) = self.member().read(&Access)?;
         access.users.retain(|user| user.name == own.principal);
         access.roles.retain(|role| own.roles.contains(&role.name));
+        access.quotas.retain(|role, _| own.roles.contains(role));
         Ok((access, header))
     }
 

@@ -236,6 +236,7 @@ fn access_weight(change: &AccessChange) -> usize {
         AccessChange::RetirePassword(name) | AccessChange::DeleteUser(name) | AccessChange::DeleteRole(name) => {
             name.len()
         }
+        AccessChange::SetQuotas { role, .. } => role.len(),
         AccessChange::Enforce(_) => 0,
     }
 }

@@ -12,8 +12,9 @@ use tower::{Service, service_fn};
 
 /// The services that reflection lists. The descriptors also contain services that this port doesn't
 /// serve.
-pub const SERVICES: [&str; 10] = [
+pub const SERVICES: [&str; 11] = [
     "ringfence.v1.Access",
+    "ringfence.v1.Quota",
     "ringfence.v1.Kv",
     "ringfence.v1.Session",
     "ringfence.v1.Lock",

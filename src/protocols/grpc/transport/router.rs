@@ -4,7 +4,7 @@
 use ringfence_listen::attended::Attended;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 #[cfg(not(madsim))]
-use ringfence_proto::v1::{access_server::AccessServer, pipeline_server::PipelineServer};
+use ringfence_proto::v1::{access_server::AccessServer, pipeline_server::PipelineServer, quota_server::QuotaServer};
 use ringfence_proto::v1::{
     cluster_server::ClusterServer, election_server::ElectionServer, kv_server::KvServer,
     lock_history_server::LockHistoryServer, lock_server::LockServer, session_server::SessionServer,
@@ -43,11 +43,16 @@ pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
         let cluster = cluster.clone().asked(service.clone());
         PipelineServer::new(Pipeline::new(&service, cluster)).max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
     };
-    let access = move |Frontend { service }| {
-        let access = crate::access::Access { service, members: members.clone() };
-        AccessServer::new(access).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    let rules = move |Frontend { service }| crate::access::Access { service, members: members.clone() };
+    let quota = {
+        let rules = rules.clone();
+        move |frontend| QuotaServer::new(rules(frontend)).max_decoding_message_size(MESSAGE_BYTES_MAX)
     };
-    routes.add_service(served(service, pipeline)).add_service(served(service, access))
+    let access = move |frontend| AccessServer::new(rules(frontend)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    routes
+        .add_service(served(service, pipeline))
+        .add_service(served(service, access))
+        .add_service(served(service, quota))
 }
 
 /// Returns a router with the services that run both on a real port and in simulation.

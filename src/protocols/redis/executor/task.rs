@@ -16,8 +16,9 @@ use crate::{
 
 pub const CONFLICTS: Error =
     Error::fixed("TRYAGAIN other clients kept changing the command's keys, or the cluster is slow; nothing was done");
-const OVER_RATE: Error =
-    Error::fixed("TRYAGAIN over requests_per_second_each, and other commands wait behind this one; nothing was done");
+const OVER_RATE: Error = Error::fixed(
+    "TRYAGAIN over requests_per_second_each or a role's quota, and other commands wait behind this one; nothing was done",
+);
 
 /// The results of the first tasks of a list, in order. The other tasks haven't taken effect.
 pub type Results = Vec<Result<Done, Failure>>;

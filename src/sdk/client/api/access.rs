@@ -1,6 +1,6 @@
 //! Access control: users, roles and tokens.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use ringfence_proto::v1;
@@ -13,6 +13,8 @@ use crate::{
 
 /// The feature level that added a user's old password.
 const LEVEL_ACCESS: u32 = 6;
+/// The feature level that added roles' quotas.
+const LEVEL_QUOTAS: u32 = 7;
 
 /// Users, roles and tokens. From [`Client::access`].
 #[derive(Clone, Debug)]
@@ -68,6 +70,49 @@ pub struct Role {
     pub rules: Vec<Rule>,
 }
 
+/// A limit that a role can set for each of its users. Of a user's roles that set it, the largest
+/// counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Quota {
+    /// Reads and writes a second, on each member.
+    Requests,
+    /// Open watches, on each member.
+    Watches,
+    /// Sessions and leases that the user owns.
+    Sessions,
+    /// Keys in the ranges that the user may write, and the sessions of its records of `once`.
+    Keys,
+    /// The size of those keys and their values.
+    Bytes,
+}
+
+impl Quota {
+    /// All kinds of quotas.
+    pub const ALL: &[Self] = &[Self::Requests, Self::Watches, Self::Sessions, Self::Keys, Self::Bytes];
+
+    /// The quota's name in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::Watches => "watches",
+            Self::Sessions => "sessions",
+            Self::Keys => "keys",
+            Self::Bytes => "bytes",
+        }
+    }
+
+    fn field(self, quotas: &mut v1::RoleQuotas) -> &mut Option<u64> {
+        match self {
+            Self::Requests => &mut quotas.requests,
+            Self::Watches => &mut quotas.watches,
+            Self::Sessions => &mut quotas.sessions,
+            Self::Keys => &mut quotas.keys,
+            Self::Bytes => &mut quotas.bytes,
+        }
+    }
+}
+
 /// A user and its roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -94,6 +139,8 @@ pub struct AccessState {
     pub users: Vec<User>,
     /// The roles, sorted by name.
     pub roles: Vec<Role>,
+    /// The quotas of the roles that have any, by the role's name.
+    pub quotas: BTreeMap<String, BTreeMap<Quota, u64>>,
     /// The members know all uses of old passwords from this time on, in milliseconds since 1970.
     /// `None` if a member didn't report its uses, or if no user has an old password.
     pub uses_since_wall_ms: Option<u64>,
@@ -180,7 +227,12 @@ impl Access {
             let v1::AccessUser { name, roles, has_password, has_old_password, old_password_used_wall_ms: used } = user;
             User { name, roles, has_password, has_old_password, old_password_used_wall_ms: known(used) }
         };
+        let quotas = |mut all: v1::RoleQuotas| {
+            let set = Quota::ALL.iter().filter_map(|quota| Some((*quota, (*quota.field(&mut all))?))).collect();
+            (all.role, set)
+        };
         Ok(AccessState {
+            quotas: answer.quotas.into_iter().map(quotas).collect(),
             enforced: answer.enforced,
             users: answer.users.into_iter().map(user).collect(),
             roles: answer.roles.into_iter().map(Role::from).collect(),
@@ -276,6 +328,19 @@ impl Access {
     pub async fn put_role(&self, role: Role) -> Result<()> {
         let request = v1::AccessPutRoleRequest { role: Some(role.into()) };
         self.change("put role", request).await
+    }
+
+    /// Sets these quotas of a role, or removes those with `None`. Its other quotas stay, and
+    /// [`Access::put_role`] keeps them all.
+    ///
+    /// # Errors
+    /// Refusals `ROLE_UNKNOWN`, `FORBIDDEN`, `LEVEL_TOO_LOW`; `INVALID_ARGUMENT` for 0 requests.
+    pub async fn set_quotas(&self, role: &str, changes: &[(Quota, Option<u64>)]) -> Result<()> {
+        self.client.require_level(LEVEL_QUOTAS).await?;
+        let mut set = v1::RoleQuotas { role: role.to_owned(), ..v1::RoleQuotas::default() };
+        changes.iter().for_each(|(quota, limit)| *quota.field(&mut set) = *limit);
+        let remove = changes.iter().filter(|(_, limit)| limit.is_none()).map(|(quota, _)| quota.name().to_owned());
+        self.change("set quotas", v1::QuotaSetRequest { set: Some(set), remove: remove.collect() }).await
     }
 
     /// Deletes a role, and revokes it from all users.

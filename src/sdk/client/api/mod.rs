@@ -25,7 +25,7 @@ mod txn;
 mod types;
 mod watch;
 
-pub use access::{Access, AccessState, Keys, Rights, Role, Rule, User, WhoAmI};
+pub use access::{Access, AccessState, Keys, Quota, Rights, Role, Rule, User, WhoAmI};
 pub use backup::Backup;
 #[cfg(feature = "backup-files")]
 pub use backup::{BackupSummary, inspect_backup};

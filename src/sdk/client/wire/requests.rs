@@ -6,7 +6,7 @@ use futures::stream::BoxStream;
 use ringfence_proto::v1::{
     self, access_client::AccessClient, cluster_client::ClusterClient, election_client::ElectionClient,
     kv_client::KvClient, lock_client::LockClient, lock_history_client::LockHistoryClient, pipelined_answer::Answer,
-    pipelined_call::Call, session_client::SessionClient,
+    pipelined_call::Call, quota_client::QuotaClient, session_client::SessionClient,
 };
 use tonic::{Request, Response, Status};
 
@@ -127,6 +127,7 @@ unary! {
     AccessClient.put_role(AccessPutRoleRequest) -> AccessChangeResponse;
     AccessClient.delete_role(AccessDeleteRoleRequest) -> AccessChangeResponse;
     AccessClient.enforce(AccessEnforceRequest) -> AccessChangeResponse;
+    QuotaClient.set(QuotaSetRequest) -> AccessChangeResponse;
     ClusterClient.status(ClusterStatusRequest) -> ClusterStatusResponse;
     ClusterClient.top(ClusterTopRequest) -> ClusterTopResponse;
     ClusterClient.file_checks(ClusterFileChecksRequest) -> ClusterFileChecksResponse;

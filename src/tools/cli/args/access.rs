@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
-use super::{positive_duration, tls::file};
+use super::{any_number, number, positive_duration, tls::file};
 
 /// The command line's name for the user that the API calls by the empty name.
 pub const ANONYMOUS: &str = "(anonymous)";
@@ -204,15 +204,73 @@ Examples:
     },
 }
 
+/// A quota's new value; `None` removes the quota.
+#[derive(Debug, Clone, Copy)]
+pub struct Limit(pub Option<u64>);
+
+/// The arguments of `role quota`.
+#[derive(Debug, Clone, Args)]
+#[command(group(ArgGroup::new("quotas").required(true).multiple(true)))]
+pub struct QuotaArgs {
+    /// Name of the role.
+    pub name: String,
+    /// Reads and writes a second, on each member.
+    #[arg(long, group = "quotas", value_name = "NUMBER|none", value_parser = limit(number(1..=1_000_000)))]
+    pub requests: Option<Limit>,
+    /// Open watches, on each member.
+    #[arg(long, group = "quotas", value_name = "NUMBER|none", value_parser = limit(any_number))]
+    pub watches: Option<Limit>,
+    /// Sessions and leases. Each lock that is held or awaited usually has one.
+    #[arg(long, group = "quotas", value_name = "NUMBER|none", value_parser = limit(any_number))]
+    pub sessions: Option<Limit>,
+    /// Keys in the ranges that the user may write.
+    #[arg(long, group = "quotas", value_name = "NUMBER|none", value_parser = limit(any_number))]
+    pub keys: Option<Limit>,
+    /// The size of those keys and their values: bytes, or with KiB, MiB or GiB.
+    #[arg(long, group = "quotas", value_name = "SIZE|none", value_parser = limit(size))]
+    pub bytes: Option<Limit>,
+}
+
+/// Makes a parser that also takes the word `none`.
+fn limit(parse: impl Fn(&str) -> Result<u64, String> + Clone) -> impl Fn(&str) -> Result<Limit, String> + Clone {
+    move |text| {
+        if text.trim().eq_ignore_ascii_case("none") { Ok(Limit(None)) } else { parse(text).map(Some).map(Limit) }
+    }
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    let text = text.trim().to_ascii_lowercase();
+    let units = [("kib", 1 << 10), ("mib", 1 << 20), ("gib", 1 << 30), ("", 1)];
+    let bytes = units.iter().find_map(|(unit, bytes)| any_number(text.strip_suffix(unit)?).ok()?.checked_mul(*bytes));
+    bytes.ok_or_else(|| "write a whole number of bytes, KiB, MiB or GiB, for example 50MiB".to_owned())
+}
+
 /// The subcommands of `role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// List the roles and their rules.
+    /// List the roles with their rules and quotas.
     #[command(after_help = "\
 Examples:
   ringfence role list")]
     List,
-    /// Add a role, or replace an existing role of this name.
+    /// Show a role's rules, quotas and users.
+    #[command(after_help = "\
+Examples:
+  ringfence role show app")]
+    Show {
+        /// Name of the role.
+        name: String,
+    },
+    /// Limit each user of a role, at once and on all members. Quotas that you don't name stay.
+    #[command(after_help = "\
+Examples:
+  ringfence role quota app --requests 500 --sessions 100 --keys 10000 --bytes 50MiB
+  ringfence role quota app --requests none
+
+A role's quota replaces the member's setting. Of a user's roles that set a quota, the largest counts;
+this command names the users that another role allows more.")]
+    Quota(QuotaArgs),
+    /// Add a role, or replace the rules of the role with this name.
     #[command(after_help = "\
 Examples:
   ringfence role put app --read 'app/*' --write 'app/*' --lock 'locks/app/*'

@@ -137,7 +137,7 @@ pub enum Command {
     /// Users: list, add, delete, grant, revoke, password.
     #[command(subcommand)]
     User(access::UserCommand),
-    /// Roles, which give users their rights: list, put, delete.
+    /// Roles, which give users their rights and quotas: list, show, put, quota, delete.
     #[command(subcommand)]
     Role(access::RoleCommand),
     /// Log in with a password, and save a token for later commands.

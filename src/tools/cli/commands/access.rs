@@ -9,12 +9,12 @@ use std::time::Duration;
 use ringfence_client::{Keys, Rights, Role, Rule, User, WhoAmI};
 
 use super::names::{NewUser, refuse_taken};
-use super::rules::{allowed, verbs};
+use super::roles;
 use crate::args::access::{AccessCommand, CanArgs, LoginArgs, PasswordArgs, RoleCommand, UserCommand, Verb};
 use crate::context::{Context, Done};
 use crate::output::exit;
 use crate::output::failure::Failure;
-use crate::output::{Object, Table, escape, wall_time};
+use crate::output::{Object, escape, wall_time};
 use crate::tokens::{self, Token};
 
 /// The role that `access on` grants to its caller.
@@ -223,12 +223,9 @@ async fn change_password(
 pub async fn role(context: &Context, command: RoleCommand) -> Done {
     let access = context.client.access();
     let (name, done) = match command {
-        RoleCommand::List => {
-            let roles = access.show().await?.roles;
-            let table = Table { header: &["ROLE", "ALLOWS"], row: role_row };
-            context.output.rows(&roles, role_object, &table, "there are no roles")?;
-            return Ok(exit::DONE);
-        }
+        RoleCommand::List => return roles::list(context).await,
+        RoleCommand::Show { name } => return roles::show(context, &name).await,
+        RoleCommand::Quota(args) => return roles::set_quotas(context, args).await,
         RoleCommand::Put { name, read, write, lock, admin } => {
             let rules =
                 |keys: Vec<OsString>, rights| keys.into_iter().map(move |text| Rule { keys: keys_of(&text), rights });
@@ -245,22 +242,6 @@ pub async fn role(context: &Context, command: RoleCommand) -> Done {
         }
     };
     context.finish(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())
-}
-
-fn role_object(role: &Role) -> Object {
-    let rules = role.rules.iter().map(|rule| {
-        let object = Object::new().field("rights", verbs(rule.rights));
-        match &rule.keys {
-            Keys::One(key) => object.bytes("key", key),
-            Keys::Prefix(prefix) => object.bytes("prefix", prefix),
-            Keys::Range(from, to) => object.bytes("from", from).bytes("to", to),
-        }
-    });
-    Object::new().field("role", role.name.as_str()).list("rules", rules)
-}
-
-fn role_row(role: &Role) -> Vec<String> {
-    vec![escape(role.name.as_bytes()), allowed(role)]
 }
 
 /// Parses a key, or a prefix with a trailing `*` such as `app/*`.

@@ -13,6 +13,7 @@ mod lock_history;
 mod lock_keys;
 mod names;
 pub mod once;
+mod roles;
 mod rules;
 pub mod session;
 mod user_list;

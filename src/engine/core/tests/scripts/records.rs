@@ -64,6 +64,7 @@ pub fn line(record: &Record) -> String {
             claim.granted_wall_ms
         ),
         Record::Role(role) => output::role(role),
+        Record::Quotas(role, quotas) => format!("quotas of {role}: {quotas:?}"),
         Record::User(user) => output::user(user),
         Record::OldPassword(user, password) => format!("old password: {} of {user}", text(password)),
         Record::Revocation(revoked, revision) => format!("revocation: {revoked:?} at {revision}"),

@@ -180,6 +180,10 @@ fn of_access(change: &AccessChange) -> Event {
             let needs = role.rules.iter().flat_map(|rule| Need::of(rule.rights, &rule.span));
             ("role.put", &role.name, Some(needs.map(|need| need.to_string()).collect::<Vec<_>>().join("; ")))
         }
+        AccessChange::SetQuotas { role, quotas } => {
+            let set = quotas.named().into_iter().filter_map(|(name, quota)| Some(format!("{} {name}", quota?)));
+            ("role.quotas", role, Some(set.collect::<Vec<_>>().join(", ")))
+        }
         AccessChange::DeleteRole(name) => ("role.deleted", name, None),
         AccessChange::Enforce(enforced) => {
             let event = if *enforced { "access.on" } else { "access.off" };

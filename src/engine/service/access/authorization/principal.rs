@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::RwLock;
 use ringfence_core::{
-    access::{Grants, GrantsOf, HasUsers, PasswordsOf},
+    access::{Grants, GrantsOf, HasUsers, PasswordsOf, Quotas},
     tree::NodeCount,
 };
 use ringfence_replica::Replica;
@@ -263,6 +263,12 @@ impl Principal {
     /// enforced.
     pub(crate) fn has(&self, replica: &Replica, need: &Need) -> bool {
         self.has_the_machine() || need.is_met(&self.cached_grants(replica).grants)
+    }
+
+    /// The quotas that the caller's roles set. `None` if its token doesn't prove its name.
+    pub(crate) fn quotas(&self, replica: &Replica) -> Option<Quotas> {
+        let cached = self.cached_grants(replica);
+        (self.identity.proof.is_none() || cached.password.is_some()).then_some(cached.grants.quotas)
     }
 
     fn cached_grants(&self, replica: &Replica) -> Arc<CachedGrants> {

@@ -40,7 +40,8 @@ fn spawned_calls() -> Vec<&'static str> {
         Access => login(text, text, any()), who_am_i(), can(text, any(), any()), show(), enforce(true),
             add_user(text, Some(text), &[]), change_roles(text, &[], &[]), set_password(text, None),
             add_password(text, text), retire_old_password(text),
-            change_password(text, text, text), delete_user(text), put_role(any()), delete_role(text);
+            change_password(text, text, text), delete_user(text), put_role(any()), delete_role(text),
+            set_quotas(text, &[]);
         Backup => next();
         CampaignChanges => next();
         Candidate => while_leading(|term| async move { ship(&term, text).await }),
