@@ -349,7 +349,7 @@ pub struct Request {
     pub remark: ::core::option::Option<Remark>,
     #[prost(
         oneof = "request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 17, 18, 19, 20, 25"
     )]
     pub command: ::core::option::Option<request::Command>,
 }
@@ -395,6 +395,9 @@ pub mod request {
         Withdraw(super::CallClaims),
         #[prost(message, tag = "20")]
         Requeue(super::CallClaims),
+        /// Level 7.
+        #[prost(message, tag = "25")]
+        AdoptSession(super::AdoptSession),
     }
 }
 #[allow(clippy::all)]
@@ -641,6 +644,16 @@ pub struct AttachSession {
     pub password: ::prost::bytes::Bytes,
     #[prost(fixed64, tag = "3")]
     pub connection: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptSession {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(fixed64, tag = "2")]
+    pub connection: u64,
+    #[prost(string, tag = "3")]
+    pub principal: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -158,16 +158,21 @@ impl Zk {
     /// Reads the next reply, and collects the events that arrive before that reply. Checks the
     /// order of replies.
     pub async fn reply(&mut self) -> Result<Response, i32> {
+        self.reply_unless_closed().await.expect("an open connection")
+    }
+
+    /// Like [`Zk::reply`], but returns `None` if the server closes the connection.
+    pub async fn reply_unless_closed(&mut self) -> Option<Result<Response, i32>> {
         let (xid, op) = self.unanswered.pop_front().expect("a request");
         loop {
-            let reply = Reply::decode(&self.frame().await.expect("an open connection"), op).unwrap();
+            let reply = Reply::decode(&self.frame().await?, op).unwrap();
             if let Ok(Response::Event(event)) = reply.result {
                 self.events.push(format!("{} {}", event.kind, event.path));
                 continue;
             }
             assert!(reply.xid == xid && reply.zxid >= self.zxid, "{reply:?} for xid {xid} after zxid {}", self.zxid);
             self.zxid = reply.zxid;
-            return reply.result;
+            return Some(reply.result);
         }
     }
 

@@ -112,6 +112,9 @@ fn command_to(command: &Command) -> pb::request::Command {
             let (password, connection) = (password.clone(), *connection);
             Message::AttachSession(pb::AttachSession { id: id.0, password, connection })
         }
+        Command::AdoptSession { id, connection, principal } => {
+            Message::AdoptSession(pb::AdoptSession { id: id.0, connection: *connection, principal: principal.clone() })
+        }
         Command::RenewSessions { ids } => {
             Message::RenewSessions(pb::RenewSessions { ids: ids.iter().map(|id| id.0).collect() })
         }
@@ -168,6 +171,9 @@ fn command_from(message: pb::request::Command) -> Result<Command, DecodeError> {
             password: open.password,
             connection: open.connection,
         }),
+        Message::AdoptSession(pb::AdoptSession { id, connection, principal }) => {
+            Command::AdoptSession { id: SessionId(id), connection, principal }
+        }
         Message::AttachSession(attach) => Command::AttachSession {
             id: SessionId(attach.id),
             password: attach.password,

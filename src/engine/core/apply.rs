@@ -102,6 +102,7 @@ impl Step<'_> {
             Command::OpenSession(session) => self.open_session(session),
             Command::RenewSessions { ids } => Ok(self.renew_sessions(ids)),
             Command::AttachSession { id, password, connection } => self.attach_session(*id, password, *connection),
+            Command::AdoptSession { id, connection, principal } => self.adopt_session(*id, *connection, principal),
             Command::CloseSession { id } => self.close_session(*id),
             Command::Claim(claim) => self.claim(claim),
             Command::Release { name, session, which } => self.release(name, *session, which),

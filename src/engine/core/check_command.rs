@@ -53,6 +53,10 @@ impl Command {
             Self::AttachSession { connection: 0, .. } => {
                 Err(Refusal::InvalidArgument("connections are numbered from 1 on".to_owned()))
             }
+            Self::AdoptSession { id, principal, .. } => {
+                check_session(*id)?;
+                check_limit("principal bytes", principal.len(), PRINCIPAL_BYTES_MAX)
+            }
             Self::AttachSession { id, password, .. } => {
                 check_session(*id)?;
                 check_limit("password hash bytes", password.len(), PASSWORD_HASH_BYTES_MAX)

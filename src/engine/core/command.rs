@@ -111,6 +111,16 @@ pub enum Command {
         /// The session's requests over older connections are refused from now on.
         connection: u64,
     },
+    /// Give an [attached](SessionKind::Attached) session another owner, because its client has
+    /// logged in after the handshake.
+    AdoptSession {
+        /// The session.
+        id: SessionId,
+        /// The connection that has the session.
+        connection: u64,
+        /// The new owner; empty for the anonymous user.
+        principal: String,
+    },
     /// End a session, and delete its keys and claims in one revision.
     CloseSession {
         /// The session.

@@ -168,6 +168,9 @@ fn feed_command(digest: &mut Digest, command: &Command) {
                 digest.number(id.0);
             }
         }
+        Command::AdoptSession { id, connection, principal } => {
+            digest.tag(19).number(id.0).number(*connection).bytes(principal.as_bytes());
+        }
         Command::AttachSession { id, password, connection } => {
             digest.tag(11).number(id.0).bytes(password).number(*connection);
         }

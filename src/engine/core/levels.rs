@@ -14,7 +14,7 @@
 //!   recognises the retries of writes without a session, and records authors and jobs' outcomes.
 //! - Level 7 records the longest TTL of a holder, and lets a restored cluster wait it out. It
 //!   also makes the anonymous user and the machine token owners of their sessions, and adds the
-//!   SASL user `super`, a request's remark, and roles' quotas.
+//!   SASL user `super`, a session's adoption, a request's remark, and roles' quotas.
 
 use crate::access::AccessChange;
 use crate::command::{
@@ -77,6 +77,9 @@ pub const LEVEL_OWNERS: u32 = 7;
 
 /// The level that adds the [SASL user `super`](Identity::SaslSuper).
 pub const LEVEL_SASL_SUPER: u32 = 7;
+
+/// The level at which a SASL login is a user, and [adopts](Command::AdoptSession) its session.
+pub const LEVEL_SASL_USERS: u32 = 7;
 
 /// The level at which a release or a close may carry a [remark](crate::Remark).
 pub const LEVEL_REMARKS: u32 = 7;
@@ -146,6 +149,7 @@ fn command_level(command: &Command) -> u32 {
             etcd_level_if(!principal.is_empty() || *kind != SessionKind::Own)
         }
         Command::ChangeAccess(AccessChange::AddPassword { .. } | AccessChange::RetirePassword(_)) => LEVEL_ACCESS,
+        Command::AdoptSession { .. } => LEVEL_SASL_USERS,
         Command::AdvanceRevision { .. }
         | Command::AttachSession { .. }
         | Command::SetPermits { .. }

@@ -119,7 +119,7 @@ pub enum Reply {
     /// The reply to [`crate::Command::RenewSessions`]. For each requested session, in order, it
     /// holds the TTL in milliseconds, or `None` if the session isn't alive.
     SessionsRenewed(Vec<Option<u64>>),
-    /// The reply to [`crate::Command::AttachSession`].
+    /// The reply to [`crate::Command::AttachSession`] and [`crate::Command::AdoptSession`].
     SessionAttached {
         /// The session's TTL. Attaching renews the session, so this is also the time that remains.
         ttl_ms: u64,

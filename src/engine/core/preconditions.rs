@@ -88,6 +88,7 @@ pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> b
         | Command::OpenSession(_)
         | Command::RenewSessions { .. }
         | Command::AttachSession { .. }
+        | Command::AdoptSession { .. }
         | Command::ForceRelease { .. }
         | Command::SetPermits { .. }
         | Command::AdvanceRevision { .. }

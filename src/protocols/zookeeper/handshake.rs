@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, Bytes, BytesMut};
 use ringfence_core::{Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, tree::NodeCount};
 use ringfence_service::{
     Patience, Service, ServiceError,
@@ -17,8 +17,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     client::Client,
+    first_login::{self, NoLogin},
     frontend::Frontend,
     limits::{BUFFER_BYTES_FREE, GREETING_BYTES_MAX, GREETING_TIMEOUT, READ_ONLY_AFTER},
+    login::Login,
     socket::Socket,
     words,
     writes::system_nodes,
@@ -43,6 +45,29 @@ enum Greeting {
     Connect(ConnectRequest),
 }
 
+/// The session that a client wants to open or attach.
+struct Wanted {
+    request: ConnectRequest,
+    session: SessionId,
+    password: Bytes,
+    ttl: Duration,
+    address: SocketAddr,
+}
+
+impl Wanted {
+    fn response(&self, timeout: Duration, read_only: bool) -> BytesMut {
+        let response = ConnectResponse {
+            timeout_ms: timeout.as_millis() as i32,
+            session: self.session.0.cast_signed(),
+            password: self.password.clone(),
+            read_only: self.request.read_only.map(|_| read_only),
+        };
+        let mut bytes = BytesMut::new();
+        response.encode(&mut bytes);
+        bytes
+    }
+}
+
 enum Denied {
     /// The session certainly doesn't exist, or the password is wrong. The client is told that its
     /// session has expired.
@@ -51,6 +76,16 @@ enum Denied {
     Unavailable,
     /// The connection closes without an answer, and this reason is logged for the operator.
     Because(String),
+    /// The same, for a reason in the caller's roles or quotas, which a SASL login may change.
+    Caller { why: String, read_only: bool },
+}
+
+impl Denied {
+    fn log(&self, frontend: &Frontend, address: SocketAddr) {
+        if let Self::Because(why) | Self::Caller { why, .. } = self {
+            frontend.log.closing(address, why);
+        }
+    }
 }
 
 impl From<ServiceError> for Denied {
@@ -60,6 +95,9 @@ impl From<ServiceError> for Denied {
                 Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) | Refusal::PasswordWrong(_),
             ) => Self::Expired,
             ServiceError::Read(_) | ServiceError::Apart(_) => Self::Unavailable,
+            ServiceError::Forbidden { .. } | ServiceError::Bounded { .. } | ServiceError::Full { .. } => {
+                Self::Caller { why: error.to_string(), read_only: false }
+            }
             error => Self::Because(error.to_string()),
         }
     }
@@ -71,6 +109,7 @@ pub async fn greet(
     service: &Service,
     socket: &mut Socket,
     address: SocketAddr,
+    login: &mut Login,
 ) -> Option<Admitted> {
     let request = match timeout(GREETING_TIMEOUT, read_greeting(frontend, socket, address)).await.ok()?? {
         Greeting::Connect(request) => request,
@@ -80,32 +119,74 @@ pub async fn greet(
             return None;
         }
     };
-    let password = match request.session {
-        0 => Bytes::copy_from_slice(&rand::random::<[u8; PASSWORD_BYTES]>()),
-        _ => request.password.clone(),
+    let (session, password) = match request.session {
+        0 => (random_session_id(), Bytes::copy_from_slice(&rand::random::<[u8; PASSWORD_BYTES]>())),
+        id => (SessionId(id.cast_unsigned()), request.password.clone()),
     };
-    let admitted = tokio::select! {
-        biased;
-        // Stop if the client has left. A late attach would take the session away from the client's
-        // next connection.
-        () = client_left(socket) => return None,
-        admitted = admit(frontend, service, &request, &password, address) => admitted,
+    let asked_ms = u64::try_from(request.timeout_ms).unwrap_or(0);
+    let ttl_ms = asked_ms.max(frontend.settings.timeout_ms_min).min(frontend.settings.timeout_ms_max);
+    let mut wanted = Wanted { request, session, password, ttl: Duration::from_millis(ttl_ms), address };
+    let admitted = match admit_unless_left(frontend, service, socket, &wanted).await? {
+        Err(Denied::Caller { why, read_only }) if awaits_sasl(frontend, service) => {
+            socket.output.extend(wanted.response(wanted.ttl, read_only));
+            wanted.request.read_only = Some(read_only);
+            return admit_after_login(frontend, service, socket, &wanted, login, &why).await;
+        }
+        admitted => admitted,
     };
     service.meter().count(&ZOOKEEPER, "connect", Outcome::of_result(&admitted));
-    let (timeout_ms, session, password, read_only) = match &admitted {
-        Ok(Admitted { client, .. }) => {
-            (client.timeout.as_millis() as i32, client.session.0.cast_signed(), password, client.read_only)
+    match &admitted {
+        Ok(Admitted { client, .. }) => socket.output.extend(wanted.response(client.timeout, client.read_only)),
+        Err(Denied::Expired) => {
+            let none = Wanted { session: SessionId(0), password: Bytes::from_static(&[0; PASSWORD_BYTES]), ..wanted };
+            socket.output.extend(none.response(Duration::ZERO, false));
         }
-        Err(Denied::Expired) => (0, 0, Bytes::from_static(&[0; PASSWORD_BYTES]), false),
-        Err(Denied::Unavailable) => return None,
-        Err(Denied::Because(why)) => {
-            frontend.log.closing(address, why);
-            return None;
-        }
-    };
-    let read_only = request.read_only.map(|_| read_only);
-    ConnectResponse { timeout_ms, session, password, read_only }.encode(&mut socket.output);
+        Err(denied) => denied.log(frontend, address),
+    }
     admitted.ok()
+}
+
+/// Whether a client may still become a user after its handshake.
+fn awaits_sasl(frontend: &Frontend, service: &Service) -> bool {
+    frontend.settings.logins.sasl_users.is_some() && service.has_sasl_users()
+}
+
+/// Opens the promised session for the user that logs in. `why` is the refusal without a login.
+async fn admit_after_login(
+    frontend: &Frontend,
+    service: &Service,
+    socket: &mut Socket,
+    wanted: &Wanted,
+    login: &mut Login,
+    why: &str,
+) -> Option<Admitted> {
+    let logged_in = timeout(GREETING_TIMEOUT, first_login::run(frontend, socket, wanted.address, login)).await;
+    let user = login.sasl_user.as_deref().and_then(|name| service.for_sasl_login(name));
+    let admitted = match (logged_in, &user, &login.sasl_user) {
+        (Ok(Ok(reply)), Some(user), _) => {
+            admit_unless_left(frontend, user, socket, wanted).await?.inspect(|_| socket.output.extend(reply))
+        }
+        (_, _, Some(name)) => Err(Denied::Because(format!("there is no user {:?}, and {why}", format!("sasl:{name}")))),
+        (Ok(Err(NoLogin::Failed)), ..) => Err(Denied::Unavailable),
+        _ => Err(Denied::Because(format!("it didn't begin with a SASL login, and {why}"))),
+    };
+    user.as_ref().unwrap_or(service).meter().count(&ZOOKEEPER, "connect", Outcome::of_result(&admitted));
+    admitted.inspect_err(|denied| denied.log(frontend, wanted.address)).ok()
+}
+
+/// Stops if the client leaves. A late attach would take the session away from the client's next
+/// connection.
+async fn admit_unless_left(
+    frontend: &Frontend,
+    service: &Service,
+    socket: &mut Socket,
+    wanted: &Wanted,
+) -> Option<Result<Admitted, Denied>> {
+    tokio::select! {
+        biased;
+        () = client_left(socket) => None,
+        admitted = admit(frontend, service, wanted) => Some(admitted),
+    }
 }
 
 async fn read_greeting(frontend: &Frontend, socket: &mut Socket, address: SocketAddr) -> Option<Greeting> {
@@ -133,16 +214,8 @@ async fn client_left(socket: &mut Socket) {
     std::future::pending().await
 }
 
-async fn admit(
-    frontend: &Frontend,
-    service: &Service,
-    request: &ConnectRequest,
-    password: &[u8],
-    address: SocketAddr,
-) -> Result<Admitted, Denied> {
-    let asked_ms = u64::try_from(request.timeout_ms).unwrap_or(0);
-    let ttl =
-        Duration::from_millis(asked_ms.max(frontend.settings.timeout_ms_min).min(frontend.settings.timeout_ms_max));
+async fn admit(frontend: &Frontend, service: &Service, wanted: &Wanted) -> Result<Admitted, Denied> {
+    let Wanted { ref request, session, ref password, ttl, address } = *wanted;
     let accepts_read_only = request.read_only == Some(true);
     let patience = if accepts_read_only { READ_ONLY_AFTER.min(ttl / 4) } else { ttl / 3 };
     // A client that returns has already spent a part of its timeout, and knows other members.
@@ -150,7 +223,7 @@ async fn admit(
     let read_only = !matches!(timeout(patience, when_cut_off.scope(service.catch_up())).await, Ok(Ok(())));
     let mut client = Client {
         connection: rand::random_range(1..=u64::MAX),
-        session: if request.session == 0 { random_session_id() } else { SessionId(request.session.cast_unsigned()) },
+        session,
         timeout: ttl,
         read_only,
         address,
@@ -169,8 +242,18 @@ async fn admit(
         // member's state is wrong, not merely old.
         service.taking_part().await?;
     }
+    // A returning client trusts its locks as soon as it has the answer, so its session must be
+    // attached before its login. The session's password then stands in for its user.
+    let precedes_login = request.session != 0 && !read_only && awaits_sasl(frontend, service);
+    let uncounted = precedes_login.then(|| service.uncounted());
+    let service = uncounted.as_ref().unwrap_or(service);
     // A session takes room in the state, and even a read-only one takes a connection.
-    service.require(&Need::Role).await?;
+    if !precedes_login {
+        service.require(&Need::Role).await.map_err(|error| match error.into() {
+            Denied::Caller { why, .. } => Denied::Caller { why, read_only },
+            denied => denied,
+        })?;
+    }
     if !read_only {
         // This member has caught up, so if it doesn't know the session, the session is gone. Report
         // the expiry before checking the zxid. Otherwise clients of a replaced cluster would retry

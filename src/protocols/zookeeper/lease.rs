@@ -32,7 +32,7 @@ pub fn patience(timeout: Duration) -> Patience {
 }
 
 pub struct Lease {
-    service: Service,
+    pub service: Service,
     client: Arc<Client>,
     /// The start of the last successful renewal.
     renewed: Instant,

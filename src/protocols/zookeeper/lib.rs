@@ -17,7 +17,7 @@
 //! | files | purpose |
 //! |---|---|
 //! | `acl`, `reads`, `writes` | translate between the protocol and the core |
-//! | `login`, `sasl` | turn credentials into identities |
+//! | `login`, `sasl`, `first_login` | turn credentials into identities |
 //! | `client`, `watches`, `quotas`, `ancestors`, `frontend` | hold the shared state |
 //! | `limits`, `refusals`, `log` | define the limits, and log refusals for the operator |
 //! | `socket`, `handshake`, `lease`, `connection` | serve one connection |
@@ -27,6 +27,7 @@ mod acl;
 mod ancestors;
 mod client;
 mod connection;
+mod first_login;
 mod frontend;
 pub mod fuzzing;
 mod handshake;

@@ -58,6 +58,8 @@ pub struct Login {
     pub ids: Vec<Identity>,
     /// The first login with its scheme, such as `sasl:anna`. The history of keys shows it.
     pub name: Option<Arc<String>>,
+    /// The first SASL login, without its scheme.
+    pub sasl_user: Option<String>,
     sasl: Exchange,
 }
 
@@ -74,7 +76,7 @@ impl Login {
             ids.dedup();
             ids.extend((settings.x509_superuser.as_ref() == Some(subject)).then_some(Identity::Superuser));
         }
-        Self { ids, name: None, sasl: Exchange::default() }
+        Self { ids, name: None, sasl_user: None, sasl: Exchange::default() }
     }
 
     /// Adds the identity that the credentials of an `addAuth` prove.
@@ -107,6 +109,7 @@ impl Login {
             let any_sasl = (user == "super" && level >= LEVEL_SASL_SUPER).then_some(Identity::SaslSuper);
             self.add(&user, format!("sasl:{user}"), superuser.or(any_sasl)).map_err(Failure::Over)?;
             self.name.get_or_insert_with(|| Arc::new(format!("sasl:{user}")));
+            self.sasl_user.get_or_insert(user);
         }
         Ok(token.into())
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
-use ringfence_service::ReplyRoom;
+use ringfence_service::{Meter, ReplyRoom};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     time::timeout,
@@ -26,6 +26,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 pub struct Socket {
     stream: Box<dyn Stream>,
+    /// Counts the bytes for the connection's present user.
+    pub meter: Meter,
     pub input: BytesMut,
     pub output: BytesMut,
     /// The member's memory for a large reply in the output.
@@ -33,8 +35,8 @@ pub struct Socket {
 }
 
 impl Socket {
-    pub fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, input: BytesMut::new(), output: BytesMut::new(), room: None }
+    pub fn new(stream: Box<dyn Stream>, meter: Meter) -> Self {
+        Self { stream, meter, input: BytesMut::new(), output: BytesMut::new(), room: None }
     }
 
     /// Appends at least one byte to the input.
@@ -42,7 +44,9 @@ impl Socket {
         shrink(&mut self.input);
         self.input.reserve(READ_BYTES);
         let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context));
-        Poll::Ready(if matches!(read, Ok(1..)) { Ok(()) } else { Err(Closed::ByClient) })
+        let Ok(bytes @ 1..) = read else { return Poll::Ready(Err(Closed::ByClient)) };
+        self.meter.received(bytes);
+        Poll::Ready(Ok(()))
     }
 
     pub async fn receive(&mut self) -> Result<(), Closed> {
@@ -59,6 +63,7 @@ impl Socket {
                 return Poll::Ready(Err(Closed::ByClient));
             };
             self.output.advance(sent);
+            self.meter.sent(sent);
             self.room.iter().for_each(ReplyRoom::moved);
             shrink(&mut self.output);
         }

@@ -233,7 +233,9 @@ roles() {
     quote authentication "user password" NAME=web
     ringfence login web --password-file alice.password --out web.token
     quote zookeeper-clients "role put"
-    quote zookeeper-clients "user add"
+    quote zookeeper-clients sasl:kafka
+    ringfence can sasl:kafka write zk/node
+    quote zookeeper-clients anonymous
     ringfence can '(anonymous)' write zk/node
     quote redis-clients "role put"
     ringfence user grant web redis

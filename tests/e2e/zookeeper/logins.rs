@@ -17,6 +17,9 @@ use crate::common::{open_acl, roles_on, write_file};
 /// The ACL id that ZooKeeper's `digest` scheme derives from the login `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
+/// The code that ZooKeeper's clients report for a closed connection.
+const CONNECTION_LOSS: i32 = -4;
+
 fn add_auth(scheme: &str, credentials: &str) -> Request {
     Request::Auth { scheme: scheme.into(), credentials: bytes(credentials) }
 }
@@ -38,7 +41,8 @@ pub async fn log_in(mut zk: Zk, user: &str, password: &str) -> Result<Zk, i32> {
         "username=\"{user}\",realm=\"zk-sasl-md5\",nonce=\"{nonce}\",nc=00000001,cnonce=\"c\",authzid=\"other\",\
          digest-uri=\"zookeeper/zk-sasl-md5\",response={hash},qop=auth"
     );
-    zk.call(Request::Sasl { token: bytes(&response) }).await.map(|_| zk)
+    zk.send([Request::Sasl { token: bytes(&response) }]).await;
+    zk.reply_unless_closed().await.ok_or(CONNECTION_LOSS)?.map(|_| zk)
 }
 
 #[tokio::test]

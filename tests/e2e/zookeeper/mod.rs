@@ -8,3 +8,4 @@ mod native_api;
 mod nodes;
 mod sessions;
 mod switch;
+mod users;

@@ -22,7 +22,7 @@ mod sessions;
 mod tests;
 
 pub use grants::{Grants, GrantsOf, InForce, InForceAnswer};
-pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, PasswordsOf, UserNamed};
+pub use queries::{Access, AccessAnswer, Allowed, AllowedAnswer, HasUsers, HasUsersLike, PasswordsOf, UserNamed};
 pub use quotas::Quotas;
 pub(crate) use rules::Rules;
 pub use rules::{AccessChange, Caller, Revoked, Rights, Role, Rule, User};

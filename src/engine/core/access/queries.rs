@@ -46,6 +46,10 @@ pub struct PasswordsOf<'a>(pub &'a str);
 #[derive(Clone, Copy, Debug)]
 pub struct HasUsers;
 
+/// Reads whether any user's name begins so.
+#[derive(Clone, Copy, Debug)]
+pub struct HasUsersLike<'a>(pub &'a str);
+
 /// Reads all users and roles, sorted by name. Answer: [`AccessAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Access;
@@ -99,6 +103,14 @@ impl Query for HasUsers {
 
     fn answer(&self, state: &State) -> Result<bool, Refusal> {
         Ok(!state.rules.users.is_empty())
+    }
+}
+
+impl Query for HasUsersLike<'_> {
+    type Answer = bool;
+
+    fn answer(&self, state: &State) -> Result<bool, Refusal> {
+        Ok(state.rules.users.get_next(self.0).is_some_and(|(name, _)| name.starts_with(self.0)))
     }
 }
 

@@ -18,6 +18,7 @@ mod tag {
     pub const COMPACT: u8 = 22;
     pub const ADVANCE: u8 = 24;
     pub const ATTACH: u8 = 25;
+    pub const ADOPT: u8 = 77;
 }
 
 impl Step<'_> {
@@ -63,6 +64,18 @@ impl Step<'_> {
         ringfence_probes::effects::note(|effects| {
             effects.attached.push((id.0, connection, self.state.keyspace.revision));
         });
+        self.renew(id);
+        Ok(Reply::SessionAttached { ttl_ms, sequence })
+    }
+
+    pub fn adopt_session(&mut self, id: SessionId, connection: u64, principal: &str) -> Result<Reply, Refusal> {
+        let session = self.state.sessions.alive(id, self.state.clock_ms)?;
+        if session.kind != SessionKind::Attached || session.connection != connection {
+            return Err(Refusal::AttachedElsewhere(id));
+        }
+        let (ttl_ms, sequence) = (session.ttl_ms, session.retries.highest);
+        self.state.sessions.change_owner(id, principal, None);
+        self.digest.tag(tag::ADOPT).number(id.0).bytes(principal.as_bytes());
         self.renew(id);
         Ok(Reply::SessionAttached { ttl_ms, sequence })
     }

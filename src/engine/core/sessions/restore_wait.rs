@@ -80,6 +80,7 @@ impl State {
             | Command::OpenSession(_)
             | Command::RenewSessions { .. }
             | Command::AttachSession { .. }
+            | Command::AdoptSession { .. }
             | Command::CloseSession { .. }
             | Command::Withdraw(_)
             | Command::Requeue(_)

@@ -174,6 +174,7 @@ fn level_7() {
         open(SessionId(9), Opener::Machine),
         Command::Tree(Tree { ids: vec![Identity::SaslSuper], ..Tree::default() }),
         Command::ChangeAccess(AccessChange::SetQuotas { role: samples::role().name, quotas }),
+        Command::AdoptSession { id: SessionId(8), connection: 3, principal: "sasl:anna".into() },
     ];
     let mut state = state();
     state.apply(&Entry { requests: vec![commands[0].clone().into(), role.into()], ..Entry::default() });

@@ -97,10 +97,11 @@ fn narrow(limit: u64) -> u32 {
 
 /// Returns the excess if an entry would give a user more than `limit` sessions.
 fn excess_of_sessions(limit: u64, replica: &Replica, user: &str, entry: &[Request]) -> Option<Excess> {
-    let is_new = |request: &&Request| {
-        matches!(&request.command, Command::OpenSession(opened) if opened.owner != RECORD_SESSION
-            && opened.principal == user
-            && !replica.read(&SessionOwner(opened.id)).is_ok_and(|owner| *owner.principal == *user))
+    let is_new = |request: &&Request| match &request.command {
+        Command::OpenSession(opened) if opened.owner != RECORD_SESSION && opened.principal == user => {
+            replica.read(&SessionOwner(opened.id)).is_err()
+        }
+        command => matches!(command, Command::AdoptSession { .. }),
     };
     let new = Some(entry.iter().filter(is_new).count() as u64).filter(|new| *new > 0)?;
     let actual = replica.read(&SessionsOf(user)).ok()?.others;

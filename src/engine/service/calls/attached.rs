@@ -3,24 +3,29 @@
 use bytes::Bytes;
 use ringfence_core::{
     Command, Reply, Request, SessionId,
+    access::{HasUsersLike, SessionOwner, UserNamed},
+    levels::LEVEL_SASL_USERS,
     tree::{Acl, Action, Failure, Imported, Node, NodeError, Tree, TreeOp, TreeReply},
 };
 
 use super::service::Service;
 use crate::{
     access::{
-        authorization::{self, Guarded, Need},
+        authorization::{self, Guarded, Need, Principal},
         quotas::WatchPlace,
     },
     errors::{Result, ServiceError},
 };
+
+/// Begins the name of a SASL login's user, so that a login never gets another's rights by accident.
+const SASL: &str = "sasl:";
 
 impl Service {
     /// Renews a session on behalf of the connection that opened or attached it. This doesn't check
     /// ownership, so never pass an id that a client has merely sent in a request. Returns the TTL
     /// in milliseconds, or `None` if the session isn't alive.
     pub async fn renew_attached(&self, id: SessionId) -> Result<Option<u64>> {
-        Ok(self.renew_any_kind(vec![id]).await?.pop().flatten())
+        Ok(self.renew_any_kind(vec![id], false).await?.pop().flatten())
     }
 
     /// Creates the tree's root and the protocol's empty system nodes, if they are missing from this
@@ -85,5 +90,31 @@ impl Service {
     /// [`ServiceError::Read`] if the queue is full.
     pub async fn read_long<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         Ok(self.member().reader.long().run(read).await?)
+    }
+
+    /// Whether a SASL login can be a user, by the locally applied state.
+    pub fn has_sasl_users(&self) -> bool {
+        self.level() >= LEVEL_SASL_USERS && self.member().replica.read(&HasUsersLike(SASL)) == Ok(true)
+    }
+
+    /// Returns the service for a login that the protocol has verified, if its user exists.
+    pub fn for_sasl_login(&self, login: &str) -> Option<Self> {
+        let user = self.member().replica.read(&UserNamed(format!("{SASL}{login}"))).ok()?;
+        (self.level() >= LEVEL_SASL_USERS).then(|| self.for_principal(Principal::named(&user.name)).with_own_meter())
+    }
+
+    /// Makes the caller the owner of its connection's session, if a SASL user is one of the two.
+    ///
+    /// # Errors
+    /// As [`Service::write`], as when the caller has all the sessions that its quota allows.
+    pub async fn adopt_session(&self, id: SessionId, connection: u64) -> Result<()> {
+        let name = self.principal().name();
+        let Ok(owner) = self.member().replica.read(&SessionOwner(id)) else { return Ok(()) };
+        let concerns_sasl = name.starts_with(SASL) || owner.principal.starts_with(SASL);
+        if *owner.principal == *name || !concerns_sasl || self.level() < LEVEL_SASL_USERS {
+            return Ok(());
+        }
+        let adoption = Command::AdoptSession { id, connection, principal: name.to_owned() };
+        self.uncounted().write(adoption, None).await.map(drop)
     }
 }

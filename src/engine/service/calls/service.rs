@@ -122,11 +122,11 @@ impl Service {
     pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
         match authorization::find_attached(self.member(), &ids) {
             Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
-            None => self.renew_any_kind(ids),
+            None => self.renew_any_kind(ids, true),
         }
     }
 
-    pub(crate) fn renew_any_kind(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+    pub(crate) fn renew_any_kind(&self, ids: Vec<SessionId>, checks_owner: bool) -> BoxFuture<'_, Result<Renewed>> {
         let (member, mut attempts) = (self.member(), 0);
         Box::pin(async move {
             self.taking_part().await?;
@@ -134,7 +134,7 @@ impl Service {
             loop {
                 let entered = member.confirm(|| authorization::enter(&member.replica, &self.principal)).await;
                 let rules = self.audited(entered)?;
-                if rules.enforced {
+                if rules.enforced && checks_owner {
                     self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
                 }
                 let renewed = member.proposer.renew_with(ids.clone(), rules.rules, self.urgency).await?;

@@ -209,6 +209,7 @@ pub fn weight(request: &Request) -> usize {
         Command::RenewSessions { ids } => 8 * ids.len(),
         Command::OpenSession(session) => session.owner.len() + session.principal.len() + session.password.len(),
         Command::AttachSession { password, .. } => password.len(),
+        Command::AdoptSession { principal, .. } => principal.len(),
         Command::Claim(claim) => claim.name.len() + claim.suffix.len() + claim.value.len(),
         Command::Release { name, .. } | Command::SetPermits { name, .. } => name.len(),
         Command::Withdraw(claims) | Command::Requeue(claims) => claims.names.iter().map(|name| name.len()).sum(),

@@ -122,6 +122,7 @@ fn subject(command: &Command) -> (&'static str, &[u8]) {
         Command::OpenSession(session) => ("open session", session.owner.as_bytes()),
         Command::RenewSessions { .. } => ("renew sessions", &[]),
         Command::AttachSession { .. } => ("attach session", &[]),
+        Command::AdoptSession { .. } => ("adopt session", &[]),
         Command::CloseSession { .. } => ("close session", &[]),
         Command::Compact { .. } => ("compact", &[]),
         Command::ChangeAccess(_) => ("change access", &[]),

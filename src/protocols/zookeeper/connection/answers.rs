@@ -1,6 +1,7 @@
 //! Answers the requests at the head of the queue, and puts events between the replies.
 
 use std::{
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -38,6 +39,9 @@ impl Connection<'_> {
     pub(super) fn answer(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
         // A wait may hold room, which only a reply in the output can lose to other clients.
         while self.wait.is_some() || !self.is_output_full() {
+            if !self.follow_user(context)? {
+                return Ok(());
+            }
             if let Some(wait) = &mut self.wait {
                 let Poll::Ready(waited) = wait.poll_unpin(context) else { break };
                 self.wait = None;
@@ -96,7 +100,7 @@ impl Connection<'_> {
         let Some(Slot { stage: Stage::Read(request), number, op, .. }) = self.queue.slots().front() else {
             return Ok(());
         };
-        let (service, log, address) = (self.service, &self.frontend.log, self.client.address);
+        let (service, log, address) = (&self.service, &self.frontend.log, self.client.address);
         if matches!(request, Request::Auth { .. } | Request::Sasl { .. }) {
             return self.log_in(&request.clone());
         }
@@ -105,7 +109,7 @@ impl Connection<'_> {
         let needs_sync =
             *op == op::SYNC || self.frontend.settings.linearizable_reads || !service.is_allowed(&Read(request));
         if needs_sync && *number > self.synced && !self.client.read_only {
-            let newest = self.queue.newest;
+            let (newest, service) = (self.queue.newest, service.clone());
             self.wait = Some(Box::pin(async move { service.catch_up().await.map(|()| Waited::Synced(newest)) }));
             return Ok(());
         }
@@ -134,7 +138,7 @@ impl Connection<'_> {
                 let Some(Ok((answer, room))) = is_short.then(|| with_room(service, view.answer(request))) else {
                     let (request, ids, session) = (request.clone(), self.login.ids.clone(), view.session);
                     let read = move || View { state: &state, ids: &ids, session }.answer(&request);
-                    self.wait = Some(read_in_turn(service, revision, read).boxed());
+                    self.wait = Some(read_in_turn(service.clone(), revision, read).boxed());
                     self.queue.set_head(Stage::Reading);
                     return Ok(());
                 };
@@ -243,12 +247,12 @@ impl Connection<'_> {
 /// Reads on another thread. An answer that finds no room is dropped, and read again once there is
 /// room, so that a waiting connection holds none.
 async fn read_in_turn(
-    service: &Service,
+    service: Arc<Service>,
     revision: Revision,
     read: impl FnOnce() -> Answer + Clone + Send + 'static,
 ) -> Result<Waited, ServiceError> {
     let first = service.read_long(read.clone());
-    let bytes = match with_room(service, first.await?) {
+    let bytes = match with_room(&service, first.await?) {
         Ok((answer, room)) => return Ok(Waited::Read(revision, answer, room)),
         Err(bytes) => bytes,
     };

@@ -19,25 +19,23 @@ impl Connection<'_> {
             counted.map_err(unavailable)?;
         }
         let count = if self.group.is_some() { 0 } else { self.queue.count_ready() };
-        if count == 0 {
+        if count == 0 || !self.follow_user(context)? {
             return Ok(false);
         }
-        let (frontend, service, session) = (self.frontend, self.service, self.client.session);
+        let (frontend, service, session) = (self.frontend, self.service.clone(), self.client.session);
         let mut writer = Writer::new(session, &self.login.ids, frontend.settings.container_ms);
         let mut quotas = Check::new(frontend);
         let commands = self.queue.next_group(count, &mut writer, &mut quotas);
         writer.exceeded.iter().for_each(|limit| frontend.log.limit(self.client.address, limit));
         self.counting = quotas.uncounted.map(|counter| {
-            let replica = frontend.replica.clone();
-            service.read_long(move || counter.count(&replica)).boxed()
+            let (replica, service) = (frontend.replica.clone(), service.clone());
+            async move { service.read_long(move || counter.count(&replica)).await }.boxed()
         });
         let closes = matches!(commands[..], [Command::CloseSession { .. }]);
         let first = RequestId { session, sequence: self.sequence };
         let connection = self.client.connection;
-        let written = match self.login.name.clone().map(|name| service.with_alias(name)) {
-            Some(named) => Box::pin(async move { named.write_in_order(commands, first, connection).await }),
-            None => service.write_in_order(commands, first, connection),
-        };
+        let author = self.login.name.clone().map_or_else(|| service.clone(), |name| service.with_alias(name).into());
+        let written = async move { author.write_in_order(commands, first, connection).await };
         assert!(self.group.is_none(), "a resent group could follow the next one");
         self.group = Some(if closes {
             // The reply to `closeSession` must follow the events for the deleted ephemeral nodes,
@@ -51,7 +49,7 @@ impl Connection<'_> {
                 Ok(done)
             })
         } else {
-            written
+            written.boxed()
         });
         Ok(true)
     }

@@ -13,6 +13,7 @@ mod answers;
 mod groups;
 mod pause;
 mod queue;
+mod user;
 mod watching;
 
 use std::{
@@ -64,9 +65,8 @@ pub fn serve(
     certificate: Option<&Certificate>,
 ) -> BoxFuture<'static, ()> {
     let stopping = service.stopping();
-    let stream = service.meter().follow(stream);
-    let (socket, login) =
-        (Socket::new(Box::new(stream)), Login::new(address.ip(), certificate, &frontend.settings.logins));
+    let socket = Socket::new(Box::new(stream), service.meter().clone());
+    let login = Login::new(address.ip(), certificate, &frontend.settings.logins);
     futures::future::select(stopping, run(frontend, service, socket, address, login)).map(drop).boxed()
 }
 
@@ -75,10 +75,11 @@ fn run(
     service: Service,
     mut socket: Socket,
     address: SocketAddr,
-    login: Login,
+    mut login: Login,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let Some(admitted) = Box::pin(handshake::greet(&frontend, &service, &mut socket, address)).await else {
+        let Some(admitted) = Box::pin(handshake::greet(&frontend, &service, &mut socket, address, &mut login)).await
+        else {
             return socket.finish().await;
         };
         let mut connection = Connection::new(&frontend, &service, &mut socket, admitted, login);
@@ -110,7 +111,14 @@ enum Waited {
 
 struct Connection<'a> {
     frontend: &'a Frontend,
-    service: &'a Service,
+    /// Acts for the connection's present user.
+    service: Arc<Service>,
+    /// Acts for the connection's certificate, or for the anonymous user.
+    connected: &'a Service,
+    /// The rules' revision and the feature level at which the SASL login's user was last looked up.
+    user_looked_up: Option<(u64, u32)>,
+    /// Gives the session to the present user.
+    adoption: Option<BoxFuture<'static, Result<(), ServiceError>>>,
     socket: &'a mut Socket,
     client: Arc<Client>,
     login: Login,
@@ -162,7 +170,10 @@ impl<'a> Connection<'a> {
         };
         Self {
             frontend,
-            service,
+            service: Arc::new(service.clone()),
+            connected: service,
+            user_looked_up: None,
+            adoption: None,
             socket,
             login,
             lease: Lease::new(service.clone(), client.clone(), renewed),

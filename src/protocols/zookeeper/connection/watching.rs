@@ -57,7 +57,7 @@ impl Connection<'_> {
         if path.len() > PATH_BYTES_MAX {
             return Err(Limit::PathBytes(PATH_BYTES_MAX).into());
         }
-        self.frontend.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
+        self.frontend.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), &self.service)
     }
 
     /// Handles `setWatches` after a reconnect: fires the watches whose events the client has

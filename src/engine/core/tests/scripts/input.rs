@@ -122,6 +122,11 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
             let connection = key_number(args, "connection")?.unwrap_or(0);
             Command::AttachSession { id: SessionId(number(args)?), password, connection }
         }
+        "adopt" => {
+            let connection = key_number(args, "connection")?.unwrap_or(0);
+            let id = SessionId(number(args)?);
+            Command::AdoptSession { id, connection, principal: word(args)?.to_owned() }
+        }
         "close" => Command::CloseSession { id: SessionId(number(args)?) },
         "advance" => Command::AdvanceRevision { to: args.next_pos().map_or(Ok(0), str::parse)? },
         "user" | "add-password" | "retire-password" | "delete-user" | "role" | "delete-role" | "enforce" => {

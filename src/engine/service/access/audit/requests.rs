@@ -155,6 +155,7 @@ fn of_command(command: &Command) -> Option<Event> {
         | Command::OpenSession(_)
         | Command::RenewSessions { .. }
         | Command::AttachSession { .. }
+        | Command::AdoptSession { .. }
         | Command::CloseSession { .. }
         | Command::Withdraw(_)
         | Command::Requeue(_)

@@ -132,8 +132,11 @@ impl Guarded for Command {
             }
             Self::OpenSession(_) => vec![Need::Role],
             // The state machine authorizes these commands itself, since it knows the sessions'
-            // owners and passwords.
-            Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
+            // owners, passwords and connections.
+            Self::RenewSessions { .. }
+            | Self::CloseSession { .. }
+            | Self::AttachSession { .. }
+            | Self::AdoptSession { .. } => Vec::new(),
             Self::Claim(claim) => vec![Need::Lock(name(&claim.name))],
             Self::Withdraw(claims) | Self::Requeue(claims) => claims.names.iter().map(name).map(Need::Lock).collect(),
             Self::Release { name: released, .. } => vec![Need::Lock(name(released))],

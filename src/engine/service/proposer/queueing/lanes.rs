@@ -35,7 +35,10 @@ impl Kind {
 
     fn of_command(command: &Command, replica: &Replica) -> Self {
         match command {
-            Command::RenewSessions { .. } | Command::AttachSession { .. } | Command::CloseSession { .. } => Self::Lease,
+            Command::RenewSessions { .. }
+            | Command::AttachSession { .. }
+            | Command::AdoptSession { .. }
+            | Command::CloseSession { .. } => Self::Lease,
             Command::Claim(_)
             | Command::Withdraw(_)
             | Command::Requeue(_)
