@@ -215,10 +215,19 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The job {{ $labels.name }} hasn't succeeded in time"}
 
-      - alert: RingfenceLocksLost
-        expr: sum by (job, cause) (increase(ringfence_locks_lost_total[10m])) > 0
+      - alert: RingfenceMonitorsLeftOut
+        expr: max by (job) (ringfence_monitors_left_out) > 0
+        for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Locks were lost within the last 10 minutes: {{ $labels.cause }}"}
+        annotations: {summary: "{{ $value }} names aren't monitored, because there are too many"}
+
+      # Only a loss under a monitored name has a user. Members before version 0.10 only count losses.
+      - alert: RingfenceLocksLost
+        expr: |
+          time() - (max by (job, cause, user) (max_over_time(ringfence_lock_lost_timestamp_seconds[10m])) > 0) < 600
+            or on (job, cause) sum by (job, cause) (increase(ringfence_locks_lost_total[10m])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Locks{{ with $labels.user }} of {{ . }}{{ end }} were lost within the last 10 minutes: {{ $labels.cause }}"}
 
       # A member forgets its last backup when it restarts. A cluster gets a day for its first one.
       - alert: RingfenceBackupMissing

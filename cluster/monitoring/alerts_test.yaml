@@ -323,6 +323,35 @@ tests:
           - exp_labels: {severity: warning, job: ringfence, name: nightly}
             exp_annotations: {summary: "The job nightly hasn't succeeded in time"}
 
+  - name: a team's first loss names its user, and another one none
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_lock_lost_timestamp_seconds{job="ringfence", instance="a", cause="expired", user="web"}', values: "_x20 1200x30"}
+      - {series: 'ringfence_lock_lost_timestamp_seconds{job="ringfence", instance="a", cause="expired"}', values: "0x21 1300x30"}
+      - {series: 'ringfence_lock_lost_timestamp_seconds{job="ringfence", instance="a", cause="forced"}', values: "0x50"}
+      - {series: 'ringfence_locks_lost_total{job="ringfence", instance="a", cause="expired"}', values: "0x19 1 1 2x30"}
+    alert_rule_test:
+      - eval_time: 23m
+        alertname: RingfenceLocksLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, cause: expired, user: web}
+            exp_annotations: {summary: "Locks of web were lost within the last 10 minutes: expired"}
+          - exp_labels: {severity: warning, job: ringfence, cause: expired}
+            exp_annotations: {summary: "Locks were lost within the last 10 minutes: expired"}
+      - {eval_time: 40m, alertname: RingfenceLocksLost}
+
+  - name: teams monitor too many names
+    interval: 1m
+    input_series:
+      - {series: 'ringfence_monitors_left_out{job="ringfence", instance="a"}', values: "0x5 3x10"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RingfenceMonitorsLeftOut}
+      - eval_time: 10m
+        alertname: RingfenceMonitorsLeftOut
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence}
+            exp_annotations: {summary: "3 names aren't monitored, because there are too many"}
+
   - name: one lock expires
     interval: 1m
     input_series:

@@ -72,7 +72,7 @@ pub use proposer::{Interest, Patience};
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 pub use telemetry::callers::{Meter, OpenWatch};
-pub use telemetry::jobs::{LastSuccesses, MonitoredJob};
+pub use telemetry::monitors::{MonitoredJob, Monitors};
 
 // The modules that the protocols and the server import.
 pub use access::{audit, authorization, identity, issuer, quotas};

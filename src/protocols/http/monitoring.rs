@@ -54,7 +54,7 @@ async fn metrics(State(account): State<AccountSlot>) -> impl IntoResponse {
     let checks = account.get().and_then(|account| account.node.file_checks().remove(&id_of(&status)));
     let mut jobs = Text::default();
     if let Some(account) = account.get().filter(|_| status.caught_up()) {
-        account.jobs.read_records(&account.replica).await;
+        account.jobs.refresh(&account.replica).await;
         account.jobs.write(&mut jobs);
     }
     let mut process = Text::of_full_names();

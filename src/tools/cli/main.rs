@@ -122,6 +122,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Watch(args) => commands::watch::run(context, args).await,
         Command::Lock(command) => commands::lock::run(context, command).await,
         Command::Once(args) => commands::once::run(context, args).await,
+        Command::Monitor(command) => commands::monitor::run(context, command).await,
         Command::Elect(command) => commands::elect::run(context, command).await,
         Command::Session(command) => commands::session::run(context, command).await,
         Command::Cluster(command) => commands::cluster::run(context, command).await,

@@ -35,6 +35,15 @@ did-a-job-run() {
     [[ $(grep -c 'nightly/2026-03-01 .* succeeded after' attempts) == 1 ]]
 }
 
+monitoring-a-teams-jobs() {
+    {
+        follow monitoring-a-teams-jobs
+    } >names
+    grep -E '^app/nightly +1day 2h$' names
+    quote monitoring-a-teams-jobs remove
+    [[ $(ringfence monitor list app/ --json) == '{"name":"app/*","overdue_after_ms":null}' ]]
+}
+
 who-changed-a-key() {
     as_client kv put app/rate 40
     ringfence kv delete app/rate

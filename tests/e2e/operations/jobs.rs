@@ -191,6 +191,43 @@ async fn a_restored_cluster_knows_a_jobs_last_success_from_its_records() {
 }
 
 #[tokio::test]
+async fn a_team_chooses_the_names_that_strangers_see_without_a_restart() {
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let rights = |keys| ["--read", keys, "--write", keys, "--lock", keys];
+    let admin = roles_on(&cluster, &[("web", &rights("web/*")), ("covert", &rights("covert/*"))]).await;
+    let home = tempfile::tempdir().unwrap();
+    let (team, password) = (Cli::of(&cluster).at_home(home.path()), cluster.directory().join("password"));
+    for user in ["covert", "web"] {
+        team.text(&["login", user, "--password-file", path(&password)]).await;
+        team.text(&["lock", "run", &format!("{user}/nightly"), "--", "true"]).await;
+        let held = team.object(&["lock", "acquire", &format!("{user}/leader"), "--detach", "--ttl", "1h"]).await;
+        admin.text(&["session", "close", held["session"].as_str().unwrap()]).await;
+    }
+    let address = cluster.node(1).http_address().unwrap();
+    let metrics = async || http::ask(address, "GET", "/metrics").await.unwrap().body;
+    let unnamed = poll("the metrics", metrics, |text| text.contains("lock_lost_timestamp_seconds")).await;
+    assert!(!unnamed.contains("web") && !unnamed.contains("covert"), "{unnamed}");
+
+    assert_eq!(team.fails(1, &words("monitor add covert/*")).await["error"], "FORBIDDEN");
+    team.text(&words("monitor add web/nightly --overdue-after 1h")).await;
+    team.text(&words("monitor add web/leader")).await;
+    let named = poll("the user", metrics, |text| text.contains("user=\"web\"")).await;
+    assert!(!named.contains("covert") && !named.contains("web/leader"), "{named}");
+    let succeeded_ms = history(&team, "web/nightly", &["to_wall_ms"]).await[0][0].as_f64().unwrap();
+    let of_job =
+        async |name| metric(&cluster, 1, &format!("ringfence_job_{name}_seconds{{name=\"web/nightly\"}}")).await;
+    assert_eq!(of_job("last_success_timestamp").await, Some(succeeded_ms / 1000.0));
+    assert_eq!(of_job("overdue_after").await, Some(3600.0));
+    let listed = json!([{"name": "web/leader", "overdue_after_ms": null}, {"name": "web/nightly", "overdue_after_ms": 3_600_000}]);
+    assert_eq!(json!(team.objects(&words("monitor list web/")).await), listed);
+
+    team.text(&words("monitor remove web/nightly")).await;
+    team.text(&words("monitor remove web/leader")).await;
+    assert_eq!(team.run(&words("monitor remove web/leader")).await.status.code(), Some(3));
+    poll("the names' removal", metrics, |text| !text.contains("web")).await;
+}
+
+#[tokio::test]
 async fn a_full_state_names_its_largest_prefix_to_those_who_may_read_it() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 1 << 20)).await;
     let admin = roles_on(&cluster, &[("bob", &["--read", "app/*", "--write", "app/*"])]).await;

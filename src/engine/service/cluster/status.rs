@@ -21,7 +21,7 @@ use super::{
     alarms,
     readiness::{NotReady, Readiness},
 };
-use crate::{access::quotas::Bounds, limits::state_bound::StateBound, telemetry::jobs::LastSuccesses};
+use crate::{access::quotas::Bounds, limits::state_bound::StateBound, telemetry::monitors::Monitors};
 
 /// Everything that a member's status is built from. Clones describe the same member.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ pub struct Account {
     pub bound: StateBound,
     pub bounds: Bounds,
     pub clocks: Clocks,
-    pub jobs: LastSuccesses,
+    pub jobs: Monitors,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
     /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.

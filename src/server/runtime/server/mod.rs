@@ -290,7 +290,7 @@ impl Server {
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
-        let jobs = ringfence_service::LastSuccesses::of(&settings.monitored_jobs);
+        let jobs = ringfence_service::Monitors::of(&settings.monitored_jobs);
         let keeper = timeline::Keeper::open(&history, settings.node.id, settings.data_dir().cloned(), &jobs);
         let forwarded = Forwarded {
             proposer: proposer.clone(),

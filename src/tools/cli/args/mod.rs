@@ -23,6 +23,7 @@ pub mod holding;
 pub mod import;
 pub mod kv;
 pub mod lock;
+pub mod monitor;
 pub mod once;
 pub mod session;
 pub mod watch;
@@ -119,6 +120,9 @@ pub enum Command {
     /// jobs.
     #[command(after_help = once::HELP)]
     Once(once::OnceArgs),
+    /// Alerts for a team's overdue jobs and lost locks: add, remove, list.
+    #[command(subcommand)]
+    Monitor(monitor::MonitorCommand),
     /// Make PostgreSQL or MySQL refuse the writes of a lock's former owners: sql.
     #[command(subcommand)]
     Fence(fence::FenceCommand),

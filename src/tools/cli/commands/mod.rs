@@ -11,6 +11,7 @@ pub mod kv;
 pub mod lock;
 mod lock_history;
 mod lock_keys;
+pub mod monitor;
 mod names;
 pub mod once;
 mod roles;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ended::{Ending, Hold},
-    telemetry::jobs::LastSuccesses,
+    telemetry::monitors::{Loss, Monitors},
 };
 
 /// Maximum losses of one cause that are kept from one minute, so that a single dead client can't
@@ -35,7 +35,7 @@ pub struct Intake {
     pub member: u64,
     /// Earlier entries are replayed: a former process has logged and counted their losses.
     pub started_wall_ms: u64,
-    pub jobs: LastSuccesses,
+    pub jobs: Monitors,
     records: LockRecords,
     /// The entries since the last snapshot that was installed.
     seen: Option<Stretch>,
@@ -98,6 +98,8 @@ impl Intake {
         }
         if leader == self.member {
             LOCKS_LOST[cause(hold)].add_one();
+            let user = String::from_utf8_lossy(hold.user).into_owned();
+            self.jobs.note_loss(Loss { lock: hold.name.into(), user, cause: cause(hold), wall_ms: hold.ended_wall_ms });
         }
         if number <= LOGGED_PER_MINUTE {
             self.to_log.push(record::of(hold));

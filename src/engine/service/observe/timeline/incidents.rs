@@ -34,10 +34,6 @@ impl Incidents {
             for outage in records.outages.drain(..) {
                 outages.lock().add(outage);
             }
-            let jobs = holds.losses(|intake| intake.jobs.clone());
-            for success in records.holds.iter().filter(|hold| hold.is_success() == Some(true)) {
-                jobs.note(&success.name, success.ended_wall_ms);
-            }
             self.nodes.add(*records.nodes.take().unwrap_or_default());
             self.archive.add(records);
         }

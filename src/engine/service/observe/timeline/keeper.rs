@@ -22,7 +22,7 @@ use crate::{
         file::{self, Writer},
         record,
     },
-    telemetry::jobs::LastSuccesses,
+    telemetry::monitors::Monitors,
 };
 
 const EVERY: Duration = Duration::from_millis(500);
@@ -46,7 +46,7 @@ pub struct Keeper {
 
 impl Keeper {
     /// Reads the stored history of this member. Call it before any entry is applied.
-    pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>, jobs: &LastSuccesses) -> Arc<Self> {
+    pub fn open(history: &Arc<History>, member: u64, directory: Option<PathBuf>, jobs: &Monitors) -> Arc<Self> {
         for holds in [&history.holds, &history.nodes] {
             holds.losses(|intake| {
                 intake.member = member;
@@ -54,6 +54,13 @@ impl Keeper {
                 intake.started_wall_ms = history.started_wall_ms;
             });
         }
+        let own = Arc::downgrade(history);
+        jobs.recall_with(move |jobs| {
+            let Some(history) = own.upgrade() else { return };
+            let incidents = history.settled();
+            let [.., successes] = incidents.archive.shelves();
+            successes.values().for_each(|success| jobs.note(&success.name, success.ended_wall_ms));
+        });
         let stored = directory.as_deref().and_then(file::read);
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
         let frames = stored.as_ref().map_or(&[][..], |stored| &stored.records[..]);
