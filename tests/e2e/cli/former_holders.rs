@@ -39,9 +39,12 @@ const WRITERS: &[&str] = &[
     "lock permits + pool 3",
     "lock release + other --session SESSION",
     "lock release + other --token TOKEN --force",
+    "monitor add + late",
+    "monitor remove + late",
     "once + job -- true",
     "role delete + readers",
     "role put + late --read k",
+    "role quota + readers --keys 1",
     "saga retry + order 1",
     "saga signal + order 1 approval",
     "saga skip + order 1",
@@ -69,9 +72,9 @@ const WRITERS: &[&str] = &[
 const CLAIMANTS: &str = "elect run, lock acquire, lock run, lock try";
 const READERS: &str = "access status, backup, backup inspect, can, cluster health, cluster members, cluster status, \
     cluster top, completions, elect leader, elect observe, exit-codes, fence sql, gateway route list, kv get, \
-    kv history, kv list, lock history, lock list, lock show, lock validate, login, man-pages, role list, saga list, \
-    saga show, service list, session list, session show, shards show, stream lag, stream list, stream read, user list, \
-    watch, whoami";
+    kv history, kv list, lock history, lock list, lock show, lock validate, login, man-pages, monitor list, role list, \
+    role show, saga list, saga show, service list, session list, session show, shards show, stream lag, stream list, \
+    stream read, user list, watch, whoami";
 
 /// A saga that waits, so that its run stays open.
 const SAGA: &str = r#"format = 2

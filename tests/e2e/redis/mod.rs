@@ -1,7 +1,7 @@
 //! Tests the Redis protocol with a minimal client. Third-party client libraries are tested by
 //! `scripts/redis`.
 
-mod access;
+pub mod access;
 pub mod client;
 mod cluster;
 mod expiry;
