@@ -1,7 +1,7 @@
 // The leaders of the cluster, and those of clients' elections.
 
 import assert from "node:assert/strict";
-import { audit, button, dialog, heading, link, page, row, sees, visit } from "./browser.js";
+import { audit, button, dialog, heading, page, row, sees, visit } from "./browser.js";
 import { client, start, threeMembers, until } from "./members.js";
 
 export async function aHandOverWarnsOfAHigherPriority() {
@@ -29,15 +29,15 @@ export async function anElectionStaysOneAfterARestart() {
   const [first] = members;
   const words = ["elect", "run", "scheduler", "--value", "web-1", "--ttl", "1h", "--", "sleep", "600"];
   const candidate = start(client, ["--endpoints", first.base, "--timeout=2m", ...words]);
-  await until("a leader", async () => (await first.send("GET", "elections/scheduler")).leader);
+  // Another member may serve the campaign, and tells this one a moment later.
+  await until("the election", async () => (await first.send("GET", "browse/locks")).counts.elections === 1);
   // The candidate must not campaign again, which would mark the name anew.
   candidate.kill("SIGSTOP");
   await Promise.all(members.map((member) => member.stop()));
   await Promise.all(members.map((member) => member.restart()));
   await until("the restart", async () => (await first.send("GET", "elections/scheduler")).leader);
   await visit(`${first.base}/#/locks`);
-  await link("scheduler").waitFor();
-  assert.equal(await row("scheduler").locator(".badge").count(), 1);
+  await sees("election", row("scheduler"));
   await visit("about:blank");
   candidate.kill("SIGKILL");
   members.forEach((member) => member.kill());
