@@ -73,7 +73,7 @@ def with_roles(network: Network, setup: Setup) -> Member:
     """Returns a member whose roles let every caller in. The table switches them off."""
     member = network.serve(Member("roles", setup))
     network.operator(member, "role", "put", "all", "--read=*", "--write=*")
-    for name in ("", "Ringfence client"):
+    for name in ("(anonymous)", "Ringfence client"):
         network.operator(member, "user", "add", name, "--role=all", "--no-password")
     network.operator(member, "access", "on", "--admin=alice", "--password-file=p")
     return member
