@@ -92,7 +92,7 @@ pub use command::*;
 pub use keyspace::spill;
 pub use keyspace::version::KeyVersion;
 pub use outcome::*;
-pub use reads::inspect;
+pub use reads::{inspect, past};
 pub use refusal::Refusal;
 pub use sessions::holders::{Holders, KEY_HOLDER_TTL_MS_MAX};
 pub use sessions::owners::{OwnedSessions, RECORD_SESSION};

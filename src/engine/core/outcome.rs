@@ -240,6 +240,8 @@ pub struct Change {
 pub struct Event {
     pub(crate) version: PackedVersion,
     pub(crate) before: Option<PackedVersion>,
+    /// Whether `before` had an expiry time. The history doesn't keep this, so it is false there.
+    pub(crate) had_end: bool,
 }
 
 impl Event {
@@ -271,6 +273,17 @@ impl Event {
     /// The new version. For a tombstone, only `key`, `mod_revision` and `wall_ms` are meaningful.
     pub fn version(&self) -> KeyVersion {
         self.version.unpack()
+    }
+
+    /// The leader's wall clock at this change.
+    pub fn wall_ms(&self) -> u64 {
+        self.version.fields().wall_ms
+    }
+
+    /// Borrows the previous version, unless it was a claim, or had a session or an expiry time.
+    /// Only the event of an [`Outcome`] knows of an expiry time.
+    pub fn lasting_prev(&self) -> Option<KeyVersion<&[u8]>> {
+        self.before.as_ref().filter(|before| !self.had_end && !before.is_bound()).map(PackedVersion::fields)
     }
 
     /// The previous version.

@@ -113,6 +113,7 @@ impl<'a> Step<'a> {
     /// Like `put`, for a caller that already has the key's live version, `before`.
     pub fn put_over(&mut self, draft: &mut Draft, written: &KeyWrite<'_>, before: Option<&PackedVersion>) {
         self.state.keyspace.put(draft, written, before);
+        self.note_end(draft, written.key);
         if before.is_none() {
             let own = if written.claim { split_claim_key(written.key) } else { None };
             self.state.queues.note_key(written.key, own.map(|(name, _)| name));
@@ -135,12 +136,20 @@ impl<'a> Step<'a> {
     /// tree.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.state.keyspace.delete(draft, key)?;
+        self.note_end(draft, key);
         self.unbind(before.session(), key);
         self.set_end(key, None);
         if self.state.nodes.reserves(key) {
             self.node_deleted(key, draft.revision);
         }
         Some(before)
+    }
+
+    /// Tells observers if the key that was just written or deleted had an expiry time.
+    fn note_end(&self, draft: &mut Draft, key: &[u8]) {
+        if self.state.ends.len() > 0 && self.state.ends.get(key).is_some() {
+            draft.note_end();
+        }
     }
 
     fn unbind(&mut self, session: Option<SessionId>, key: &[u8]) {

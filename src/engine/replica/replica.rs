@@ -172,6 +172,12 @@ impl Replica {
         state.read(query)
     }
 
+    /// Calls `look` with the applied state. Unlike [`Replica::state`] it clones nothing, but no
+    /// entry is applied meanwhile, so `look` must be quick. An observer may call it.
+    pub fn peek<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        look(&self.applied.read().state)
+    }
+
     /// Frees the memory of up to `versions_max` key versions that were already written to a file;
     /// see [`State::spill`]. Returns whether more such versions are left.
     pub fn spill(&self, spilled: &mut SpilledBatch, versions_max: usize) -> bool {

@@ -37,6 +37,10 @@ impl Authors {
         self.listed.get(&id).map(|listed| &*listed.author)
     }
 
+    pub fn shared(&self, id: AuthorId) -> Option<&Arc<Author>> {
+        self.listed.get(&id).map(|listed| &listed.author)
+    }
+
     /// Returns the author's number, or the one that [`Self::add`] may give it.
     pub fn id_for(&self, author: &Author) -> AuthorId {
         let next = || self.listed.get_max().map_or(AuthorId::MIN, |(last, _)| last.saturating_add(1));

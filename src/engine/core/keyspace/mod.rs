@@ -72,6 +72,13 @@ impl Draft {
     pub fn last_key(&self) -> Option<Bytes> {
         self.events.last().map(|event| event.version.own_key())
     }
+
+    /// Notes that the key which was written last had an expiry time.
+    pub fn note_end(&mut self) {
+        if let Some(event) = self.events.last_mut() {
+            event.had_end = true;
+        }
+    }
 }
 
 /// The data that a put writes.
@@ -220,7 +227,7 @@ impl Keyspace {
         );
         self.count_live(&version, before.as_ref());
         self.bytes = self.bytes.saturating_add(version.size() as u64);
-        draft.events.push(Event { version, before });
+        draft.events.push(Event { version, before, had_end: false });
     }
 
     /// Updates the memory count for a version that replaces `before`.
@@ -279,7 +286,7 @@ impl Keyspace {
     fn event(&self, version: &PastVersion, before: bool) -> Result<Event, Unreadable> {
         let find = || self.get_at(version.key(), version.mod_revision().saturating_sub(1));
         let before = before.then(find).flatten().map(|before| self.history.read(&before)).transpose()?;
-        Ok(Event { version: self.history.read(version)?, before })
+        Ok(Event { version: self.history.read(version)?, before, had_end: false })
     }
 
     /// Returns the complete version, for a read at the revision `requested`.

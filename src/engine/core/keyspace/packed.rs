@@ -162,6 +162,11 @@ impl PackedVersion {
         if self.after_key().0 & flag::SESSION == 0 { None } else { self.fields().session }
     }
 
+    /// Whether the key is bound to a session, as every claim is.
+    pub fn is_bound(&self) -> bool {
+        self.after_key().0 & flag::SESSION != 0
+    }
+
     pub fn is_claim(&self) -> bool {
         self.after_key().0 & flag::CLAIM != 0
     }

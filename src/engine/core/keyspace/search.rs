@@ -64,6 +64,26 @@ impl Keyspace {
         })
     }
 
+    /// Visits the keys of an interval that have a live or a past version, in order.
+    pub fn known_keys(&self, interval: &Interval) -> impl Iterator<Item = &[u8]> + use<'_> {
+        let past = (!interval.is_empty()).then(|| self.history.keys_in(interval)).into_iter().flatten();
+        let mut past = past.filter_map(|versions| versions.get(0)).map(PastVersion::key).peekable();
+        let mut live = self.scan(interval).map(PackedVersion::key).peekable();
+        iter::from_fn(move || {
+            let key = *[live.peek(), past.peek()].into_iter().flatten().min()?;
+            live.next_if_eq(&key);
+            past.next_if_eq(&key);
+            Some(key)
+        })
+    }
+
+    /// Returns the first revision of the history from `from` on, with its wall clock.
+    pub fn dated_revision(&self, from: Revision) -> Result<Option<(Revision, u64)>, Unreadable> {
+        let first = self.history.revisions_from(from).next().and_then(|written| written.versions().first());
+        let date = |first: &PastVersion| Ok((first.mod_revision(), self.history.read(first)?.fields().wall_ms));
+        first.map(date).transpose()
+    }
+
     /// Returns the events of one revision for the keys of `span`.
     pub fn change_of(&self, span: &Span, revision: Revision, before: bool) -> Result<Change, Unreadable> {
         let events = if let Span::Key(key) = span {

@@ -2,4 +2,5 @@
 
 pub(crate) mod answers;
 pub mod inspect;
+pub mod past;
 pub(crate) mod range;
