@@ -86,6 +86,11 @@ impl<R: Read> BackupReader<R> {
         &self.header
     }
 
+    /// Whether etcd's tools saved the backup. Its records then lack most keys.
+    pub fn has_database(&self) -> bool {
+        self.database > 0
+    }
+
     /// The next record; `None` at the end.
     ///
     /// # Errors

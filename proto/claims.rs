@@ -1,4 +1,4 @@
-//! Rules for lock sets and priorities. Clients and members both use this code.
+//! Rules for lock sets, priorities and `once`. Clients and members both use this code.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 pub const SET_LOCKS_MAX: usize = 32;
 /// Maximum size of a set's value. Each claim in the set carries a copy of the value.
 pub const SET_VALUE_BYTES_MAX: usize = 1024;
+
+/// Ends the key in which `once` records a run.
+pub const ONCE_SUFFIX: &[u8] = b"~once";
 
 const PRIORITY_PREFIX: &str = "priority.";
 

@@ -746,6 +746,11 @@ pub struct Report {
     /// The member's clock; 0 before version 0.6.0.
     #[prost(uint64, tag = "12")]
     pub wall_ms: u64,
+    /// The purges of keys that this member knows; only in answers, and only if the digests differ.
+    #[prost(message, repeated, tag = "13")]
+    pub purges: ::prost::alloc::vec::Vec<Purge>,
+    #[prost(fixed64, tag = "14")]
+    pub purges_digest: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -837,6 +842,23 @@ pub struct HoldSearch {
     /// Only holds with this text in the name, the session's description or the value.
     #[prost(string, tag = "6")]
     pub text: ::prost::alloc::string::String,
+    /// Searches the record of keys instead. Members before version 0.10.0 answer without `keys`.
+    #[prost(message, optional, tag = "7")]
+    pub keys: ::core::option::Option<KeySearch>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeySearch {
+    /// The keys to search, in order. The asking member has checked the caller's rights.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<NameRange>,
+    /// With neither of these two, the search only delivers the purges.
+    #[prost(message, optional, tag = "2")]
+    pub changes: ::core::option::Option<super::super::v1::KeyChangesRequest>,
+    #[prost(message, optional, tag = "3")]
+    pub diff: ::core::option::Option<super::super::v1::KeyDiffRequest>,
+    #[prost(message, repeated, tag = "4")]
+    pub purges: ::prost::alloc::vec::Vec<Purge>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -875,6 +897,9 @@ pub struct LockRecords {
     /// Only in the file, where the last one counts.
     #[prost(message, optional, tag = "9")]
     pub elections: ::core::option::Option<ElectionMarks>,
+    /// From version 0.10.0 on. A message with this field has no other.
+    #[prost(message, optional, tag = "10")]
+    pub keys: ::core::option::Option<KeyRecords>,
 }
 /// Hashes of all names that clients use as elections.
 #[allow(clippy::all)]
@@ -882,6 +907,80 @@ pub struct LockRecords {
 pub struct ElectionMarks {
     #[prost(fixed64, repeated, tag = "1")]
     pub hashes: ::prost::alloc::vec::Vec<u64>,
+}
+/// A part of a member's record of keys.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyRecords {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<PastVersion>,
+    #[prost(message, repeated, tag = "2")]
+    pub authors: ::prost::alloc::vec::Vec<super::super::v1::Author>,
+    #[prost(message, repeated, tag = "3")]
+    pub holes: ::prost::alloc::vec::Vec<Hole>,
+    /// The parts of the log whose changes the member has recorded.
+    #[prost(message, repeated, tag = "4")]
+    pub seen: ::prost::alloc::vec::Vec<Stretch>,
+    #[prost(message, repeated, tag = "5")]
+    pub purges: ::prost::alloc::vec::Vec<Purge>,
+    /// The other fields are only in answers. This one answers `KeySearch.changes`.
+    #[prost(message, repeated, tag = "6")]
+    pub changes: ::prost::alloc::vec::Vec<super::super::v1::KeyChange>,
+    /// Further changes or versions follow.
+    #[prost(bool, tag = "7")]
+    pub more: bool,
+    /// The member's file has all of `purges`.
+    #[prost(bool, tag = "8")]
+    pub has_saved_purges: bool,
+}
+/// A version of a key that was replaced or deleted.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PastVersion {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Absent after a purge.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "3")]
+    pub create_revision: u64,
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// The version's write, and the change that ended it.
+    #[prost(message, optional, tag = "5")]
+    pub life: ::core::option::Option<Stretch>,
+    /// Positions in `KeyRecords.authors`, from 1; 0 if unknown.
+    #[prost(uint32, tag = "6")]
+    pub written_by: u32,
+    #[prost(uint32, tag = "7")]
+    pub ended_by: u32,
+    #[prost(bool, tag = "8")]
+    pub is_deleted: bool,
+}
+/// Deleted keys that the record has dropped. They lie from `first` to `last`, and lived within `life`.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hole {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub last: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub life: ::core::option::Option<Stretch>,
+    /// The user whose share of the record they took.
+    #[prost(string, tag = "4")]
+    pub user: ::prost::alloc::string::String,
+}
+/// An admin's order to erase the values that ended up to a revision.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Purge {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1396,7 +1495,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("ringfence.peer.v1.Peer", "Meet"));
             self.inner.unary(req, path, codec).await
         }
-        /// Searches this member's lock history. Members before version 0.5.0 don't have this call.
+        /// Searches this member's record of locks or keys. Members before version 0.5.0 lack this call.
         pub async fn find_holds(
             &mut self,
             request: impl tonic::IntoRequest<super::FindHoldsRequest>,
@@ -1517,7 +1616,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::MeetRequest>,
         ) -> std::result::Result<tonic::Response<super::Standing>, tonic::Status>;
-        /// Searches this member's lock history. Members before version 0.5.0 don't have this call.
+        /// Searches this member's record of locks or keys. Members before version 0.5.0 lack this call.
         async fn find_holds(
             &self,
             request: tonic::Request<super::FindHoldsRequest>,

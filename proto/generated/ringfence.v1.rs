@@ -2415,6 +2415,2065 @@ pub mod lock_history_server {
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeRequest {
+    /// First key. Required, except with `prefix`, where empty means all keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// End of the range, not included. Empty: only `key` itself. Must be above `key`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: ::prost::bytes::Bytes,
+    /// All keys that begin with `key`; range_end must be empty.
+    #[prost(bool, tag = "3")]
+    pub prefix: bool,
+    /// Only the direct children of the path `key`: the keys `KEY/NAME` whose `NAME` has no "/". Deeper
+    /// keys appear as one entry with the child's path and no value. `prefix` and `range_end` must not
+    /// be set.
+    #[prost(bool, tag = "4")]
+    pub children: bool,
+    /// The most entries to return, 1 to 10000; 0 means 10000. The response also ends at 3 MiB; see
+    /// `more`.
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// Leave the values out.
+    #[prost(bool, tag = "6")]
+    pub keys_only: bool,
+    /// Return only `count`.
+    #[prost(bool, tag = "7")]
+    pub count_only: bool,
+    /// Read as of this revision; 0 means the newest.
+    #[prost(uint64, tag = "8")]
+    pub revision: u64,
+    #[prost(enumeration = "Consistency", tag = "9")]
+    pub consistency: i32,
+    /// With CONSISTENCY_STALE: wait until the member has applied at least this revision.
+    #[prost(uint64, tag = "10")]
+    pub min_revision: u64,
+    /// Reverse the order.
+    #[prost(bool, tag = "11")]
+    pub descending: bool,
+    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
+    /// must not be set.
+    #[prost(bool, tag = "12")]
+    pub from_key: bool,
+    /// The order of the entries; ties are ordered by key. The member scans the whole range
+    /// regardless of `limit`, and you can't page through the result. Not with `children`.
+    #[prost(enumeration = "range_request::Sort", tag = "13")]
+    pub sort: i32,
+    /// This and the next three fields keep only keys that were created, or last changed,
+    /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
+    #[prost(uint64, tag = "14")]
+    pub min_create_revision: u64,
+    #[prost(uint64, optional, tag = "15")]
+    pub max_create_revision: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "16")]
+    pub min_mod_revision: u64,
+    #[prost(uint64, optional, tag = "17")]
+    pub max_mod_revision: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `RangeRequest`.
+pub mod range_request {
+    #[allow(clippy::all)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Sort {
+        Key = 0,
+        /// How often the key was written since it was created.
+        Version = 1,
+        CreateRevision = 2,
+        ModRevision = 3,
+        /// Byte by byte.
+        Value = 4,
+    }
+    impl Sort {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Key => "SORT_KEY",
+                Self::Version => "SORT_VERSION",
+                Self::CreateRevision => "SORT_CREATE_REVISION",
+                Self::ModRevision => "SORT_MOD_REVISION",
+                Self::Value => "SORT_VALUE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SORT_KEY" => Some(Self::Key),
+                "SORT_VERSION" => Some(Self::Version),
+                "SORT_CREATE_REVISION" => Some(Self::CreateRevision),
+                "SORT_MOD_REVISION" => Some(Self::ModRevision),
+                "SORT_VALUE" => Some(Self::Value),
+                _ => None,
+            }
+        }
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub kvs: ::prost::alloc::vec::Vec<KeyValue>,
+    /// True if the range has more keys. Call again with the last key and a zero byte as `key`, or, if
+    /// `descending`, with the last key as `range_end`. To page a prefix, don't set `prefix` then: the
+    /// range is from the prefix to the prefix with 1 added to its last byte. For pages of one state,
+    /// pass the first response's revision. You can't page with `children` or `sort`.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The number of keys in the whole range, regardless of `limit`.
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutRequest {
+    /// 1 to 4096 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// 0 to 1572864 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
+    /// and unbinds a bound key.
+    #[prost(uint64, tag = "3")]
+    pub session_id: u64,
+    /// Treat `key` as a prefix, and append a 20-digit number. The number only grows, even after keys
+    /// are deleted.
+    #[prost(bool, tag = "4")]
+    pub sequential: bool,
+    /// Return the version that was replaced.
+    #[prost(bool, tag = "5")]
+    pub prev_kv: bool,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "6")]
+    pub request_id: ::core::option::Option<RequestId>,
+    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
+    /// the key must exist (KEY_ABSENT).
+    #[prost(bool, tag = "7")]
+    pub keep_value: bool,
+    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
+    #[prost(bool, tag = "8")]
+    pub keep_session: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The key that was written (differs from the request's with `sequential`).
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The version replaced, if it was asked for and there was one.
+    #[prost(message, optional, tag = "3")]
+    pub prev_kv: ::core::option::Option<KeyValue>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// End of the range, not included. Empty: only `key`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: ::prost::bytes::Bytes,
+    /// All keys that begin with `key` (not empty).
+    #[prost(bool, tag = "3")]
+    pub prefix: bool,
+    /// Return what was deleted.
+    #[prost(bool, tag = "4")]
+    pub prev_kv: bool,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "5")]
+    pub request_id: ::core::option::Option<RequestId>,
+    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
+    #[prost(bool, tag = "6")]
+    pub from_key: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many keys were deleted. A range may cover 10000 keys at most (LIMIT_EXCEEDED).
+    #[prost(uint64, tag = "2")]
+    pub deleted: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub prev_kvs: ::prost::alloc::vec::Vec<KeyValue>,
+}
+/// One comparison of a transaction. It sees the state before all of the transaction's writes, even
+/// in a nested transaction.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Compare {
+    /// How to compare the key's field with the operand in `target`. Ignored with `holds`.
+    #[prost(enumeration = "compare::Op", tag = "1")]
+    pub op: i32,
+    /// The key to compare; with `holds`, the lock's name.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
+    /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
+    /// (LIMIT_EXCEEDED). Not with `holds`.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub range_end: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "10")]
+    pub prefix: bool,
+    #[prost(bool, tag = "11")]
+    pub from_key: bool,
+    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8")]
+    pub target: ::core::option::Option<compare::Target>,
+}
+/// Nested message and enum types in `Compare`.
+pub mod compare {
+    #[allow(clippy::all)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Op {
+        Equal = 0,
+        NotEqual = 1,
+        Less = 2,
+        Greater = 3,
+    }
+    impl Op {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Equal => "OP_EQUAL",
+                Self::NotEqual => "OP_NOT_EQUAL",
+                Self::Less => "OP_LESS",
+                Self::Greater => "OP_GREATER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OP_EQUAL" => Some(Self::Equal),
+                "OP_NOT_EQUAL" => Some(Self::NotEqual),
+                "OP_LESS" => Some(Self::Less),
+                "OP_GREATER" => Some(Self::Greater),
+                _ => None,
+            }
+        }
+    }
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Target {
+        /// An absent key compares as not equal to any value, and neither less nor greater.
+        #[prost(bytes, tag = "3")]
+        Value(::prost::bytes::Bytes),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "4")]
+        CreateRevision(u64),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "5")]
+        ModRevision(u64),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "6")]
+        Version(u64),
+        /// The session that the key is bound to; 0 stands for none and for an absent key.
+        #[prost(uint64, tag = "7")]
+        SessionId(u64),
+        /// True if this token is a current owner of the lock or the election named by `key`.
+        #[prost(uint64, tag = "8")]
+        Holds(u64),
+    }
+}
+/// One operation of a transaction. A read sees the writes of the operations before it.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnOp {
+    #[prost(oneof = "txn_op::Op", tags = "1, 2, 3, 4")]
+    pub op: ::core::option::Option<txn_op::Op>,
+}
+/// Nested message and enum types in `TxnOp`.
+pub mod txn_op {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Op {
+        #[prost(message, tag = "1")]
+        Range(super::RangeRequest),
+        /// request_id must not be set inside a transaction.
+        #[prost(message, tag = "2")]
+        Put(super::PutRequest),
+        #[prost(message, tag = "3")]
+        Delete(super::DeleteRequest),
+        /// A nested transaction, with its own comparisons. `request_id` must not be set.
+        /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
+        /// and operations in all.
+        #[prost(message, tag = "4")]
+        Txn(super::TxnRequest),
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnOpResponse {
+    #[prost(oneof = "txn_op_response::Op", tags = "1, 2, 3, 4")]
+    pub op: ::core::option::Option<txn_op_response::Op>,
+}
+/// Nested message and enum types in `TxnOpResponse`.
+pub mod txn_op_response {
+    #[allow(clippy::all)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Op {
+        #[prost(message, tag = "1")]
+        Range(super::RangeResponse),
+        #[prost(message, tag = "2")]
+        Put(super::PutResponse),
+        #[prost(message, tag = "3")]
+        Delete(super::DeleteResponse),
+        #[prost(message, tag = "4")]
+        Txn(super::TxnResponse),
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnRequest {
+    /// The comparisons. At most 128.
+    #[prost(message, repeated, tag = "1")]
+    pub compare: ::prost::alloc::vec::Vec<Compare>,
+    /// The operations to run if all comparisons hold. At most 128.
+    #[prost(message, repeated, tag = "2")]
+    pub then: ::prost::alloc::vec::Vec<TxnOp>,
+    /// The operations to run otherwise. At most 128.
+    #[prost(message, repeated, tag = "3")]
+    pub r#else: ::prost::alloc::vec::Vec<TxnOp>,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "4")]
+    pub request_id: ::core::option::Option<RequestId>,
+}
+/// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
+/// with LIMIT_EXCEEDED before it writes. These limits apply:
+///
+/// * A range returns at most 10000 entries.
+/// * The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
+/// * With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
+///
+/// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
+/// write, a range of several keys that is over these limits also ends early, and sets `more`.
+///
+/// Below level 6, a transaction with a larger response still takes effect. The member shortens its
+/// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
+/// keeps the full count.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether all comparisons held.
+    #[prost(bool, tag = "2")]
+    pub succeeded: bool,
+    /// One response for each operation that ran, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub responses: ::prost::alloc::vec::Vec<TxnOpResponse>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactRequest {
+    /// 1 to the newest revision.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceRequest {
+    /// At least 1.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceResponse {
+    /// Its revision is the cluster's, which may be higher than the requested one.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Most versions to return, 1 to 1000; 0 means 1000.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    #[prost(enumeration = "Consistency", tag = "3")]
+    pub consistency: i32,
+    /// As in RangeRequest.
+    #[prost(uint64, tag = "4")]
+    pub min_revision: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Newest first. A deletion is an entry with `deleted` set.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<KeyVersion>,
+    /// True if `limit` or the maximum of 3 MiB left older versions out.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// Versions below this revision were compacted away.
+    #[prost(uint64, tag = "4")]
+    pub compacted_revision: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyVersion {
+    #[prost(message, optional, tag = "1")]
+    pub kv: ::core::option::Option<KeyValue>,
+    /// The key was deleted in kv.mod_revision.
+    #[prost(bool, tag = "2")]
+    pub deleted: bool,
+    /// Absent if the version was written below feature level 6, or comes from a backup.
+    #[prost(message, optional, tag = "3")]
+    pub author: ::core::option::Option<Author>,
+}
+/// The client that wrote a version, or the reason why the cluster did.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Author {
+    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
+    /// abandoned claim, or of the last keys of a closed session).
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
+    /// `sasl:alice`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The IP address from which the client connected, which may be a proxy's.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The client had a member's machine token.
+    #[prost(bool, tag = "4")]
+    pub machine_token: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportNodesRequest {
+    /// At most 10000, each path once, and parents before their children.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<ImportedNode>,
+    /// If not 0, the cluster writes only while this session lives. Closing it fences the importer.
+    #[prost(uint64, tag = "2")]
+    pub session_id: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportNodesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many of the nodes were missing or different.
+    #[prost(uint64, tag = "2")]
+    pub written: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetNodeAclRequest {
+    /// Such as "/a/b".
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// 1 to 256 entries.
+    #[prost(message, repeated, tag = "2")]
+    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
+    /// Also all nodes below it. This takes several revisions, so a failed call may have set some.
+    #[prost(bool, tag = "3")]
+    pub recursive: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetNodeAclResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many nodes got the ACL.
+    #[prost(uint64, tag = "2")]
+    pub nodes: u64,
+}
+/// A persistent node of another system.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportedNode {
+    /// Such as "/a/b", which is stored as the key "zk/a/b".
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Absent for null, which ZooKeeper's clients distinguish from empty data.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub data: ::core::option::Option<::prost::bytes::Bytes>,
+    /// 1 to 256 entries.
+    #[prost(message, repeated, tag = "3")]
+    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
+    /// How often its data was set.
+    #[prost(uint32, tag = "4")]
+    pub version: u32,
+    /// How often its ACL was set.
+    #[prost(uint32, tag = "5")]
+    pub acl_version: u32,
+    /// The number of its next sequential child.
+    #[prost(uint64, tag = "6")]
+    pub creates: u64,
+    /// When it was created, in milliseconds since 1970.
+    #[prost(uint64, tag = "7")]
+    pub created_wall_ms: u64,
+    /// When its data was last set.
+    #[prost(uint64, tag = "8")]
+    pub modified_wall_ms: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeAclEntry {
+    /// A sum of 1 (read), 2 (write), 4 (create), 8 (delete) and 16 (admin).
+    #[prost(uint32, tag = "1")]
+    pub permissions: u32,
+    /// Such as "world", "digest" or "ip". An entry of an unknown scheme is kept, and matches nobody.
+    #[prost(string, tag = "2")]
+    pub scheme: ::prost::alloc::string::String,
+    /// Such as "anyone", "alice:HASH" or "10.0.0.0/8".
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod kv_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
+    /// the whole map. You can read old revisions until they are compacted.
+    #[derive(Debug, Clone)]
+    pub struct KvClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl KvClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> KvClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KvClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            KvClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
+        /// REVISION_FUTURE, NO_LEADER.
+        pub async fn range(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::RangeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Range");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Range"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Writes one key. Errors: LIMIT_EXCEEDED, INVALID_KEY, KEY_IS_CLAIM, KEY_ABSENT, SESSION_UNKNOWN,
+        /// SESSION_EXPIRED, SEQUENCE_TOO_OLD, SEQUENCE_REUSED, REPLY_NOT_KEPT.
+        pub async fn put(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Put");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Put"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes one key or a range. If no key matches, the call succeeds without a new revision.
+        /// Errors: as Put, and INVALID_RANGE.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Delete");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
+        /// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
+        pub async fn txn(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TxnRequest>,
+        ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Txn");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Txn"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Discards the versions that were already replaced at `revision`. Reads below that revision, and
+        /// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
+        pub async fn compact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Compact");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Compact"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves the cluster forward to a revision without changing keys, and compacts all history up to
+        /// it. An import calls it, so that new revisions and tokens are greater than those of the former
+        /// system. It succeeds if the cluster has reached that revision already. Errors: LIMIT_EXCEEDED
+        /// above 2^62; LEVEL_TOO_LOW.
+        pub async fn advance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdvanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdvanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Advance");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Advance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the versions of one key since the last compaction, newest first. Errors: INVALID_KEY,
+        /// LIMIT_EXCEEDED.
+        pub async fn history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/History");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "History"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
+        /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
+        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
+        pub async fn import_nodes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportNodesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Kv/ImportNodes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.Kv", "ImportNodes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
+        pub async fn set_node_acl(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetNodeAclRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetNodeAclResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Kv/SetNodeAcl",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.Kv", "SetNodeAcl"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod kv_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with KvServer.
+    #[async_trait]
+    pub trait Kv: std::marker::Send + std::marker::Sync + 'static {
+        /// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
+        /// REVISION_FUTURE, NO_LEADER.
+        async fn range(
+            &self,
+            request: tonic::Request<super::RangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::RangeResponse>, tonic::Status>;
+        /// Writes one key. Errors: LIMIT_EXCEEDED, INVALID_KEY, KEY_IS_CLAIM, KEY_ABSENT, SESSION_UNKNOWN,
+        /// SESSION_EXPIRED, SEQUENCE_TOO_OLD, SEQUENCE_REUSED, REPLY_NOT_KEPT.
+        async fn put(
+            &self,
+            request: tonic::Request<super::PutRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
+        /// Deletes one key or a range. If no key matches, the call succeeds without a new revision.
+        /// Errors: as Put, and INVALID_RANGE.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+        /// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
+        /// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
+        async fn txn(
+            &self,
+            request: tonic::Request<super::TxnRequest>,
+        ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status>;
+        /// Discards the versions that were already replaced at `revision`. Reads below that revision, and
+        /// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
+        async fn compact(
+            &self,
+            request: tonic::Request<super::CompactRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompactResponse>, tonic::Status>;
+        /// Moves the cluster forward to a revision without changing keys, and compacts all history up to
+        /// it. An import calls it, so that new revisions and tokens are greater than those of the former
+        /// system. It succeeds if the cluster has reached that revision already. Errors: LIMIT_EXCEEDED
+        /// above 2^62; LEVEL_TOO_LOW.
+        async fn advance(
+            &self,
+            request: tonic::Request<super::AdvanceRequest>,
+        ) -> std::result::Result<tonic::Response<super::AdvanceResponse>, tonic::Status>;
+        /// Returns the versions of one key since the last compaction, newest first. Errors: INVALID_KEY,
+        /// LIMIT_EXCEEDED.
+        async fn history(
+            &self,
+            request: tonic::Request<super::HistoryRequest>,
+        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
+        /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
+        /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
+        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
+        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
+        async fn import_nodes(
+            &self,
+            request: tonic::Request<super::ImportNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportNodesResponse>,
+            tonic::Status,
+        >;
+        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
+        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
+        async fn set_node_acl(
+            &self,
+            request: tonic::Request<super::SetNodeAclRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetNodeAclResponse>,
+            tonic::Status,
+        >;
+    }
+    /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
+    /// the whole map. You can read old revisions until they are compacted.
+    #[derive(Debug)]
+    pub struct KvServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> KvServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for KvServer<T>
+    where
+        T: Kv,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ringfence.v1.Kv/Range" => {
+                    #[allow(non_camel_case_types)]
+                    struct RangeSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::RangeRequest>
+                    for RangeSvc<T> {
+                        type Response = super::RangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::range(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/Put" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::PutRequest>
+                    for PutSvc<T> {
+                        type Response = super::PutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::put(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::DeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/Txn" => {
+                    #[allow(non_camel_case_types)]
+                    struct TxnSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::TxnRequest>
+                    for TxnSvc<T> {
+                        type Response = super::TxnResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TxnRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::txn(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TxnSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/Compact" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompactSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::CompactRequest>
+                    for CompactSvc<T> {
+                        type Response = super::CompactResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompactRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::compact(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompactSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/Advance" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdvanceSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::AdvanceRequest>
+                    for AdvanceSvc<T> {
+                        type Response = super::AdvanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdvanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::advance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdvanceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/History" => {
+                    #[allow(non_camel_case_types)]
+                    struct HistorySvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::HistoryRequest>
+                    for HistorySvc<T> {
+                        type Response = super::HistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/ImportNodes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportNodesSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::ImportNodesRequest>
+                    for ImportNodesSvc<T> {
+                        type Response = super::ImportNodesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportNodesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::import_nodes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportNodesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.Kv/SetNodeAcl" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetNodeAclSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::SetNodeAclRequest>
+                    for SetNodeAclSvc<T> {
+                        type Response = super::SetNodeAclResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetNodeAclRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::set_node_acl(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetNodeAclSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for KvServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ringfence.v1.Kv";
+    impl<T> tonic::server::NamedService for KvServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyChangesRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Selects all keys that begin with `key`, except the claims of locks.
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+    /// Leaves out the changes before this time.
+    #[prost(uint64, tag = "3")]
+    pub since_wall_ms: u64,
+    /// Leaves out the changes after this time; 0 for no bound.
+    #[prost(uint64, tag = "4")]
+    pub until_wall_ms: u64,
+    /// 1 to 1000; 0 means 1000. The response also ends at 3 MiB.
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// The revision and the key of the previous page's last change.
+    #[prost(uint64, tag = "6")]
+    pub after_revision: u64,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub after_key: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Consistency", tag = "8")]
+    pub consistency: i32,
+    /// As in RangeRequest.
+    #[prost(uint64, tag = "9")]
+    pub min_revision: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyChangesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The changes of one revision are in key order.
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<KeyChange>,
+    /// Whether older changes follow.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The times in which changes of these keys may be missing, oldest first. Short-lived versions may
+    /// be missing at any time; a key's `version` then skips numbers.
+    #[prost(message, repeated, tag = "4")]
+    pub gaps: ::prost::alloc::vec::Vec<Period>,
+    /// The members that didn't add their records.
+    #[prost(uint64, repeated, tag = "5")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// The caller may read only some keys of the prefix.
+    #[prost(bool, tag = "6")]
+    pub partial: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyChange {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<KeyVersion>,
+    /// The write's value was purged, or isn't recorded.
+    #[prost(bool, tag = "2")]
+    pub value_lost: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyDiffRequest {
+    /// Empty for all keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The moment, as a revision or as a time. With neither, the response lists all current keys as
+    /// new ones.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(uint64, tag = "3")]
+    pub wall_ms: u64,
+    /// The previous page's `next_key`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub from_key: ::prost::bytes::Bytes,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyDiffResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The keys whose values differ or may differ, and those with a `kind`.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<KeyDifference>,
+    /// The start of the next page; empty on the last page.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub next_key: ::prost::bytes::Bytes,
+    /// Ranges in which further keys may have existed at that moment, and were deleted since.
+    #[prost(message, repeated, tag = "4")]
+    pub lost: ::prost::alloc::vec::Vec<LostKeys>,
+    /// If not 0, no member that answered has all changes from the moment up to this time.
+    #[prost(uint64, tag = "5")]
+    pub complete_since_wall_ms: u64,
+    /// The members that didn't add their records.
+    #[prost(uint64, repeated, tag = "6")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// Whether `zk` and the keys below `zk/` are ZooKeeper's nodes.
+    #[prost(bool, tag = "7")]
+    pub has_tree: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyDifference {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The key's revision now; 0 if it doesn't exist.
+    #[prost(uint64, tag = "2")]
+    pub mod_revision: u64,
+    /// Its value now. Empty for a key with a `kind`, and for a node that also has `earlier_value`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// Its value at that moment. Absent if the key didn't exist, and with `unknown` or a `kind`.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub earlier_value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// No member has the key's version of that moment.
+    #[prost(bool, tag = "5")]
+    pub unknown: bool,
+    /// Empty for a plain key. Otherwise the key is or was a `claim`, has or had a `session` or an
+    /// `expiry`, or is a record of `once`.
+    #[prost(string, tag = "6")]
+    pub kind: ::prost::alloc::string::String,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostKeys {
+    /// Both are included.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub last: ::prost::bytes::Bytes,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyPurgeRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Selects all keys that begin with `key`.
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyPurgeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The history was compacted up to this revision; 0 if it had none of the values.
+    #[prost(uint64, tag = "2")]
+    pub compacted_revision: u64,
+    /// How many of the keys exist, and so keep their current values.
+    #[prost(uint64, tag = "3")]
+    pub current_keys: u64,
+    /// The members that haven't confirmed the purge. Each purges when it next reaches one that has.
+    #[prost(uint64, repeated, tag = "4")]
+    pub pending_members: ::prost::alloc::vec::Vec<u64>,
+}
+/// Generated client implementations.
+pub mod key_history_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The past of keys, also before the last compaction. A member joins the history with the lasting
+    /// records of all members. Those lack claims, and keys with a session or an expiry. Times are
+    /// milliseconds since 1970, by the leader's clock. Members before version 0.10.0 lack this service.
+    #[derive(Debug, Clone)]
+    pub struct KeyHistoryClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl KeyHistoryClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> KeyHistoryClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KeyHistoryClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            KeyHistoryClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists writes and deletions, newest first, a page at a time. The caller sees only the keys that
+        /// it may read. Errors: INVALID_KEY, LIMIT_EXCEEDED.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyChangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeyChangesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.KeyHistory", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Compares the keys of a prefix with their state at an earlier moment, in key order, a page at a
+        /// time. The caller must be allowed to read the whole prefix. Errors: LIMIT_EXCEEDED,
+        /// REVISION_FUTURE.
+        pub async fn diff(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyDiffRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeyDiffResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/Diff",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.KeyHistory", "Diff"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Erases the earlier values of keys from all members' records, and compacts the history as far
+        /// as it has them. Names, times, authors and current values stay. Needs an admin. Errors:
+        /// INVALID_KEY, LIMIT_EXCEEDED.
+        pub async fn purge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyPurgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeyPurgeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/Purge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ringfence.v1.KeyHistory", "Purge"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod key_history_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with KeyHistoryServer.
+    #[async_trait]
+    pub trait KeyHistory: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists writes and deletions, newest first, a page at a time. The caller sees only the keys that
+        /// it may read. Errors: INVALID_KEY, LIMIT_EXCEEDED.
+        async fn list(
+            &self,
+            request: tonic::Request<super::KeyChangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeyChangesResponse>,
+            tonic::Status,
+        >;
+        /// Compares the keys of a prefix with their state at an earlier moment, in key order, a page at a
+        /// time. The caller must be allowed to read the whole prefix. Errors: LIMIT_EXCEEDED,
+        /// REVISION_FUTURE.
+        async fn diff(
+            &self,
+            request: tonic::Request<super::KeyDiffRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeyDiffResponse>, tonic::Status>;
+        /// Erases the earlier values of keys from all members' records, and compacts the history as far
+        /// as it has them. Names, times, authors and current values stay. Needs an admin. Errors:
+        /// INVALID_KEY, LIMIT_EXCEEDED.
+        async fn purge(
+            &self,
+            request: tonic::Request<super::KeyPurgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeyPurgeResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The past of keys, also before the last compaction. A member joins the history with the lasting
+    /// records of all members. Those lack claims, and keys with a session or an expiry. Times are
+    /// milliseconds since 1970, by the leader's clock. Members before version 0.10.0 lack this service.
+    #[derive(Debug)]
+    pub struct KeyHistoryServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> KeyHistoryServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for KeyHistoryServer<T>
+    where
+        T: KeyHistory,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ringfence.v1.KeyHistory/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: KeyHistory>(pub Arc<T>);
+                    impl<
+                        T: KeyHistory,
+                    > tonic::server::UnaryService<super::KeyChangesRequest>
+                    for ListSvc<T> {
+                        type Response = super::KeyChangesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KeyChangesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyHistory>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.KeyHistory/Diff" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiffSvc<T: KeyHistory>(pub Arc<T>);
+                    impl<
+                        T: KeyHistory,
+                    > tonic::server::UnaryService<super::KeyDiffRequest> for DiffSvc<T> {
+                        type Response = super::KeyDiffResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KeyDiffRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyHistory>::diff(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiffSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ringfence.v1.KeyHistory/Purge" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeSvc<T: KeyHistory>(pub Arc<T>);
+                    impl<
+                        T: KeyHistory,
+                    > tonic::server::UnaryService<super::KeyPurgeRequest>
+                    for PurgeSvc<T> {
+                        type Response = super::KeyPurgeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KeyPurgeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyHistory>::purge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for KeyHistoryServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ringfence.v1.KeyHistory";
+    impl<T> tonic::server::NamedService for KeyHistoryServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessLoginRequest {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
@@ -4828,1440 +6887,6 @@ pub mod election_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "ringfence.v1.Election";
     impl<T> tonic::server::NamedService for ElectionServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RangeRequest {
-    /// First key. Required, except with `prefix`, where empty means all keys.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// End of the range, not included. Empty: only `key` itself. Must be above `key`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub range_end: ::prost::bytes::Bytes,
-    /// All keys that begin with `key`; range_end must be empty.
-    #[prost(bool, tag = "3")]
-    pub prefix: bool,
-    /// Only the direct children of the path `key`: the keys `KEY/NAME` whose `NAME` has no "/". Deeper
-    /// keys appear as one entry with the child's path and no value. `prefix` and `range_end` must not
-    /// be set.
-    #[prost(bool, tag = "4")]
-    pub children: bool,
-    /// The most entries to return, 1 to 10000; 0 means 10000. The response also ends at 3 MiB; see
-    /// `more`.
-    #[prost(uint32, tag = "5")]
-    pub limit: u32,
-    /// Leave the values out.
-    #[prost(bool, tag = "6")]
-    pub keys_only: bool,
-    /// Return only `count`.
-    #[prost(bool, tag = "7")]
-    pub count_only: bool,
-    /// Read as of this revision; 0 means the newest.
-    #[prost(uint64, tag = "8")]
-    pub revision: u64,
-    #[prost(enumeration = "Consistency", tag = "9")]
-    pub consistency: i32,
-    /// With CONSISTENCY_STALE: wait until the member has applied at least this revision.
-    #[prost(uint64, tag = "10")]
-    pub min_revision: u64,
-    /// Reverse the order.
-    #[prost(bool, tag = "11")]
-    pub descending: bool,
-    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
-    /// must not be set.
-    #[prost(bool, tag = "12")]
-    pub from_key: bool,
-    /// The order of the entries; ties are ordered by key. The member scans the whole range
-    /// regardless of `limit`, and you can't page through the result. Not with `children`.
-    #[prost(enumeration = "range_request::Sort", tag = "13")]
-    pub sort: i32,
-    /// This and the next three fields keep only keys that were created, or last changed,
-    /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
-    #[prost(uint64, tag = "14")]
-    pub min_create_revision: u64,
-    #[prost(uint64, optional, tag = "15")]
-    pub max_create_revision: ::core::option::Option<u64>,
-    #[prost(uint64, tag = "16")]
-    pub min_mod_revision: u64,
-    #[prost(uint64, optional, tag = "17")]
-    pub max_mod_revision: ::core::option::Option<u64>,
-}
-/// Nested message and enum types in `RangeRequest`.
-pub mod range_request {
-    #[allow(clippy::all)]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Sort {
-        Key = 0,
-        /// How often the key was written since it was created.
-        Version = 1,
-        CreateRevision = 2,
-        ModRevision = 3,
-        /// Byte by byte.
-        Value = 4,
-    }
-    impl Sort {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Key => "SORT_KEY",
-                Self::Version => "SORT_VERSION",
-                Self::CreateRevision => "SORT_CREATE_REVISION",
-                Self::ModRevision => "SORT_MOD_REVISION",
-                Self::Value => "SORT_VALUE",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "SORT_KEY" => Some(Self::Key),
-                "SORT_VERSION" => Some(Self::Version),
-                "SORT_CREATE_REVISION" => Some(Self::CreateRevision),
-                "SORT_MOD_REVISION" => Some(Self::ModRevision),
-                "SORT_VALUE" => Some(Self::Value),
-                _ => None,
-            }
-        }
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RangeResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub kvs: ::prost::alloc::vec::Vec<KeyValue>,
-    /// True if the range has more keys. Call again with the last key and a zero byte as `key`, or, if
-    /// `descending`, with the last key as `range_end`. To page a prefix, don't set `prefix` then: the
-    /// range is from the prefix to the prefix with 1 added to its last byte. For pages of one state,
-    /// pass the first response's revision. You can't page with `children` or `sort`.
-    #[prost(bool, tag = "3")]
-    pub more: bool,
-    /// The number of keys in the whole range, regardless of `limit`.
-    #[prost(uint64, tag = "4")]
-    pub count: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutRequest {
-    /// 1 to 4096 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// 0 to 1572864 bytes.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub value: ::prost::bytes::Bytes,
-    /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
-    /// and unbinds a bound key.
-    #[prost(uint64, tag = "3")]
-    pub session_id: u64,
-    /// Treat `key` as a prefix, and append a 20-digit number. The number only grows, even after keys
-    /// are deleted.
-    #[prost(bool, tag = "4")]
-    pub sequential: bool,
-    /// Return the version that was replaced.
-    #[prost(bool, tag = "5")]
-    pub prev_kv: bool,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "6")]
-    pub request_id: ::core::option::Option<RequestId>,
-    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
-    /// the key must exist (KEY_ABSENT).
-    #[prost(bool, tag = "7")]
-    pub keep_value: bool,
-    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
-    #[prost(bool, tag = "8")]
-    pub keep_session: bool,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The key that was written (differs from the request's with `sequential`).
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: ::prost::bytes::Bytes,
-    /// The version replaced, if it was asked for and there was one.
-    #[prost(message, optional, tag = "3")]
-    pub prev_kv: ::core::option::Option<KeyValue>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// End of the range, not included. Empty: only `key`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub range_end: ::prost::bytes::Bytes,
-    /// All keys that begin with `key` (not empty).
-    #[prost(bool, tag = "3")]
-    pub prefix: bool,
-    /// Return what was deleted.
-    #[prost(bool, tag = "4")]
-    pub prev_kv: bool,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "5")]
-    pub request_id: ::core::option::Option<RequestId>,
-    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
-    #[prost(bool, tag = "6")]
-    pub from_key: bool,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many keys were deleted. A range may cover 10000 keys at most (LIMIT_EXCEEDED).
-    #[prost(uint64, tag = "2")]
-    pub deleted: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub prev_kvs: ::prost::alloc::vec::Vec<KeyValue>,
-}
-/// One comparison of a transaction. It sees the state before all of the transaction's writes, even
-/// in a nested transaction.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Compare {
-    /// How to compare the key's field with the operand in `target`. Ignored with `holds`.
-    #[prost(enumeration = "compare::Op", tag = "1")]
-    pub op: i32,
-    /// The key to compare; with `holds`, the lock's name.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: ::prost::bytes::Bytes,
-    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
-    /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
-    /// (LIMIT_EXCEEDED). Not with `holds`.
-    #[prost(bytes = "bytes", tag = "9")]
-    pub range_end: ::prost::bytes::Bytes,
-    #[prost(bool, tag = "10")]
-    pub prefix: bool,
-    #[prost(bool, tag = "11")]
-    pub from_key: bool,
-    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8")]
-    pub target: ::core::option::Option<compare::Target>,
-}
-/// Nested message and enum types in `Compare`.
-pub mod compare {
-    #[allow(clippy::all)]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Op {
-        Equal = 0,
-        NotEqual = 1,
-        Less = 2,
-        Greater = 3,
-    }
-    impl Op {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Equal => "OP_EQUAL",
-                Self::NotEqual => "OP_NOT_EQUAL",
-                Self::Less => "OP_LESS",
-                Self::Greater => "OP_GREATER",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "OP_EQUAL" => Some(Self::Equal),
-                "OP_NOT_EQUAL" => Some(Self::NotEqual),
-                "OP_LESS" => Some(Self::Less),
-                "OP_GREATER" => Some(Self::Greater),
-                _ => None,
-            }
-        }
-    }
-    #[allow(clippy::all)]
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Target {
-        /// An absent key compares as not equal to any value, and neither less nor greater.
-        #[prost(bytes, tag = "3")]
-        Value(::prost::bytes::Bytes),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "4")]
-        CreateRevision(u64),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "5")]
-        ModRevision(u64),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "6")]
-        Version(u64),
-        /// The session that the key is bound to; 0 stands for none and for an absent key.
-        #[prost(uint64, tag = "7")]
-        SessionId(u64),
-        /// True if this token is a current owner of the lock or the election named by `key`.
-        #[prost(uint64, tag = "8")]
-        Holds(u64),
-    }
-}
-/// One operation of a transaction. A read sees the writes of the operations before it.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnOp {
-    #[prost(oneof = "txn_op::Op", tags = "1, 2, 3, 4")]
-    pub op: ::core::option::Option<txn_op::Op>,
-}
-/// Nested message and enum types in `TxnOp`.
-pub mod txn_op {
-    #[allow(clippy::all)]
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Op {
-        #[prost(message, tag = "1")]
-        Range(super::RangeRequest),
-        /// request_id must not be set inside a transaction.
-        #[prost(message, tag = "2")]
-        Put(super::PutRequest),
-        #[prost(message, tag = "3")]
-        Delete(super::DeleteRequest),
-        /// A nested transaction, with its own comparisons. `request_id` must not be set.
-        /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
-        /// and operations in all.
-        #[prost(message, tag = "4")]
-        Txn(super::TxnRequest),
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnOpResponse {
-    #[prost(oneof = "txn_op_response::Op", tags = "1, 2, 3, 4")]
-    pub op: ::core::option::Option<txn_op_response::Op>,
-}
-/// Nested message and enum types in `TxnOpResponse`.
-pub mod txn_op_response {
-    #[allow(clippy::all)]
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Op {
-        #[prost(message, tag = "1")]
-        Range(super::RangeResponse),
-        #[prost(message, tag = "2")]
-        Put(super::PutResponse),
-        #[prost(message, tag = "3")]
-        Delete(super::DeleteResponse),
-        #[prost(message, tag = "4")]
-        Txn(super::TxnResponse),
-    }
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnRequest {
-    /// The comparisons. At most 128.
-    #[prost(message, repeated, tag = "1")]
-    pub compare: ::prost::alloc::vec::Vec<Compare>,
-    /// The operations to run if all comparisons hold. At most 128.
-    #[prost(message, repeated, tag = "2")]
-    pub then: ::prost::alloc::vec::Vec<TxnOp>,
-    /// The operations to run otherwise. At most 128.
-    #[prost(message, repeated, tag = "3")]
-    pub r#else: ::prost::alloc::vec::Vec<TxnOp>,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "4")]
-    pub request_id: ::core::option::Option<RequestId>,
-}
-/// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
-/// with LIMIT_EXCEEDED before it writes. These limits apply:
-///
-/// * A range returns at most 10000 entries.
-/// * The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
-/// * With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
-///
-/// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
-/// write, a range of several keys that is over these limits also ends early, and sets `more`.
-///
-/// Below level 6, a transaction with a larger response still takes effect. The member shortens its
-/// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
-/// keeps the full count.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether all comparisons held.
-    #[prost(bool, tag = "2")]
-    pub succeeded: bool,
-    /// One response for each operation that ran, in order.
-    #[prost(message, repeated, tag = "3")]
-    pub responses: ::prost::alloc::vec::Vec<TxnOpResponse>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompactRequest {
-    /// 1 to the newest revision.
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompactResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdvanceRequest {
-    /// At least 1.
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdvanceResponse {
-    /// Its revision is the cluster's, which may be higher than the requested one.
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HistoryRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// Most versions to return, 1 to 1000; 0 means 1000.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-    #[prost(enumeration = "Consistency", tag = "3")]
-    pub consistency: i32,
-    /// As in RangeRequest.
-    #[prost(uint64, tag = "4")]
-    pub min_revision: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HistoryResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Newest first. A deletion is an entry with `deleted` set.
-    #[prost(message, repeated, tag = "2")]
-    pub versions: ::prost::alloc::vec::Vec<KeyVersion>,
-    /// True if `limit` or the maximum of 3 MiB left older versions out.
-    #[prost(bool, tag = "3")]
-    pub more: bool,
-    /// Versions below this revision were compacted away.
-    #[prost(uint64, tag = "4")]
-    pub compacted_revision: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyVersion {
-    #[prost(message, optional, tag = "1")]
-    pub kv: ::core::option::Option<KeyValue>,
-    /// The key was deleted in kv.mod_revision.
-    #[prost(bool, tag = "2")]
-    pub deleted: bool,
-    /// Absent if the version was written below feature level 6, or comes from a backup.
-    #[prost(message, optional, tag = "3")]
-    pub author: ::core::option::Option<Author>,
-}
-/// The client that wrote a version, or the reason why the cluster did.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Author {
-    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
-    /// abandoned claim, or of the last keys of a closed session).
-    #[prost(string, tag = "1")]
-    pub cause: ::prost::alloc::string::String,
-    /// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
-    /// `sasl:alice`.
-    #[prost(string, tag = "2")]
-    pub user: ::prost::alloc::string::String,
-    /// The IP address from which the client connected, which may be a proxy's.
-    #[prost(string, tag = "3")]
-    pub address: ::prost::alloc::string::String,
-    /// The client had a member's machine token.
-    #[prost(bool, tag = "4")]
-    pub machine_token: bool,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ImportNodesRequest {
-    /// At most 10000, each path once, and parents before their children.
-    #[prost(message, repeated, tag = "1")]
-    pub nodes: ::prost::alloc::vec::Vec<ImportedNode>,
-    /// If not 0, the cluster writes only while this session lives. Closing it fences the importer.
-    #[prost(uint64, tag = "2")]
-    pub session_id: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ImportNodesResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many of the nodes were missing or different.
-    #[prost(uint64, tag = "2")]
-    pub written: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SetNodeAclRequest {
-    /// Such as "/a/b".
-    #[prost(string, tag = "1")]
-    pub path: ::prost::alloc::string::String,
-    /// 1 to 256 entries.
-    #[prost(message, repeated, tag = "2")]
-    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
-    /// Also all nodes below it. This takes several revisions, so a failed call may have set some.
-    #[prost(bool, tag = "3")]
-    pub recursive: bool,
-}
-#[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetNodeAclResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many nodes got the ACL.
-    #[prost(uint64, tag = "2")]
-    pub nodes: u64,
-}
-/// A persistent node of another system.
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ImportedNode {
-    /// Such as "/a/b", which is stored as the key "zk/a/b".
-    #[prost(string, tag = "1")]
-    pub path: ::prost::alloc::string::String,
-    /// Absent for null, which ZooKeeper's clients distinguish from empty data.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub data: ::core::option::Option<::prost::bytes::Bytes>,
-    /// 1 to 256 entries.
-    #[prost(message, repeated, tag = "3")]
-    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
-    /// How often its data was set.
-    #[prost(uint32, tag = "4")]
-    pub version: u32,
-    /// How often its ACL was set.
-    #[prost(uint32, tag = "5")]
-    pub acl_version: u32,
-    /// The number of its next sequential child.
-    #[prost(uint64, tag = "6")]
-    pub creates: u64,
-    /// When it was created, in milliseconds since 1970.
-    #[prost(uint64, tag = "7")]
-    pub created_wall_ms: u64,
-    /// When its data was last set.
-    #[prost(uint64, tag = "8")]
-    pub modified_wall_ms: u64,
-}
-#[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NodeAclEntry {
-    /// A sum of 1 (read), 2 (write), 4 (create), 8 (delete) and 16 (admin).
-    #[prost(uint32, tag = "1")]
-    pub permissions: u32,
-    /// Such as "world", "digest" or "ip". An entry of an unknown scheme is kept, and matches nobody.
-    #[prost(string, tag = "2")]
-    pub scheme: ::prost::alloc::string::String,
-    /// Such as "anyone", "alice:HASH" or "10.0.0.0/8".
-    #[prost(string, tag = "3")]
-    pub id: ::prost::alloc::string::String,
-}
-/// Generated client implementations.
-pub mod kv_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
-    /// the whole map. You can read old revisions until they are compacted.
-    #[derive(Debug, Clone)]
-    pub struct KvClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl KvClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> KvClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> KvClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            KvClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
-        /// REVISION_FUTURE, NO_LEADER.
-        pub async fn range(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RangeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Range");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Range"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Writes one key. Errors: LIMIT_EXCEEDED, INVALID_KEY, KEY_IS_CLAIM, KEY_ABSENT, SESSION_UNKNOWN,
-        /// SESSION_EXPIRED, SEQUENCE_TOO_OLD, SEQUENCE_REUSED, REPLY_NOT_KEPT.
-        pub async fn put(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PutRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Put");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Put"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes one key or a range. If no key matches, the call succeeds without a new revision.
-        /// Errors: as Put, and INVALID_RANGE.
-        pub async fn delete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Delete");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Delete"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
-        /// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
-        pub async fn txn(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TxnRequest>,
-        ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Txn");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Txn"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Discards the versions that were already replaced at `revision`. Reads below that revision, and
-        /// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
-        pub async fn compact(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CompactRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompactResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Compact");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Compact"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Moves the cluster forward to a revision without changing keys, and compacts all history up to
-        /// it. An import calls it, so that new revisions and tokens are greater than those of the former
-        /// system. It succeeds if the cluster has reached that revision already. Errors: LIMIT_EXCEEDED
-        /// above 2^62; LEVEL_TOO_LOW.
-        pub async fn advance(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AdvanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AdvanceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Advance");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "Advance"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the versions of one key since the last compaction, newest first. Errors: INVALID_KEY,
-        /// LIMIT_EXCEEDED.
-        pub async fn history(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HistoryResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/History");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ringfence.v1.Kv", "History"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
-        /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
-        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
-        pub async fn import_nodes(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ImportNodesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ImportNodesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Kv/ImportNodes",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.v1.Kv", "ImportNodes"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
-        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
-        pub async fn set_node_acl(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetNodeAclRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetNodeAclResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Kv/SetNodeAcl",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ringfence.v1.Kv", "SetNodeAcl"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod kv_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with KvServer.
-    #[async_trait]
-    pub trait Kv: std::marker::Send + std::marker::Sync + 'static {
-        /// Reads keys in order. Errors: INVALID_RANGE, LIMIT_EXCEEDED, REVISION_COMPACTED,
-        /// REVISION_FUTURE, NO_LEADER.
-        async fn range(
-            &self,
-            request: tonic::Request<super::RangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RangeResponse>, tonic::Status>;
-        /// Writes one key. Errors: LIMIT_EXCEEDED, INVALID_KEY, KEY_IS_CLAIM, KEY_ABSENT, SESSION_UNKNOWN,
-        /// SESSION_EXPIRED, SEQUENCE_TOO_OLD, SEQUENCE_REUSED, REPLY_NOT_KEPT.
-        async fn put(
-            &self,
-            request: tonic::Request<super::PutRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
-        /// Deletes one key or a range. If no key matches, the call succeeds without a new revision.
-        /// Errors: as Put, and INVALID_RANGE.
-        async fn delete(
-            &self,
-            request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
-        /// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
-        /// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
-        async fn txn(
-            &self,
-            request: tonic::Request<super::TxnRequest>,
-        ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status>;
-        /// Discards the versions that were already replaced at `revision`. Reads below that revision, and
-        /// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
-        async fn compact(
-            &self,
-            request: tonic::Request<super::CompactRequest>,
-        ) -> std::result::Result<tonic::Response<super::CompactResponse>, tonic::Status>;
-        /// Moves the cluster forward to a revision without changing keys, and compacts all history up to
-        /// it. An import calls it, so that new revisions and tokens are greater than those of the former
-        /// system. It succeeds if the cluster has reached that revision already. Errors: LIMIT_EXCEEDED
-        /// above 2^62; LEVEL_TOO_LOW.
-        async fn advance(
-            &self,
-            request: tonic::Request<super::AdvanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdvanceResponse>, tonic::Status>;
-        /// Returns the versions of one key since the last compaction, newest first. Errors: INVALID_KEY,
-        /// LIMIT_EXCEEDED.
-        async fn history(
-            &self,
-            request: tonic::Request<super::HistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
-        /// Creates or overwrites nodes of ZooKeeper's tree with their counters and times, regardless of
-        /// ACLs, in one revision. Skips nodes that are already equal. Founds the tree if necessary. Needs
-        /// an admin. Errors: INVALID_ARGUMENT and LIMIT_EXCEEDED if one of the nodes can't be stored;
-        /// SESSION_UNKNOWN, SESSION_EXPIRED (FAILED_PRECONDITION).
-        async fn import_nodes(
-            &self,
-            request: tonic::Request<super::ImportNodesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ImportNodesResponse>,
-            tonic::Status,
-        >;
-        /// Replaces the ACL of a node in ZooKeeper's tree, whatever that ACL allows. Needs an admin.
-        /// Errors: INVALID_ARGUMENT if the node doesn't exist or the ACL is invalid; LIMIT_EXCEEDED.
-        async fn set_node_acl(
-            &self,
-            request: tonic::Request<super::SetNodeAclRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetNodeAclResponse>,
-            tonic::Status,
-        >;
-    }
-    /// An ordered map from byte strings to byte strings. Every committed change makes a new revision of
-    /// the whole map. You can read old revisions until they are compacted.
-    #[derive(Debug)]
-    pub struct KvServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> KvServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for KvServer<T>
-    where
-        T: Kv,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/ringfence.v1.Kv/Range" => {
-                    #[allow(non_camel_case_types)]
-                    struct RangeSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::RangeRequest>
-                    for RangeSvc<T> {
-                        type Response = super::RangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/Put" => {
-                    #[allow(non_camel_case_types)]
-                    struct PutSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::PutRequest>
-                    for PutSvc<T> {
-                        type Response = super::PutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::put(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PutSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteSvc<T> {
-                        type Response = super::DeleteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/Txn" => {
-                    #[allow(non_camel_case_types)]
-                    struct TxnSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::TxnRequest>
-                    for TxnSvc<T> {
-                        type Response = super::TxnResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TxnRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::txn(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TxnSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/Compact" => {
-                    #[allow(non_camel_case_types)]
-                    struct CompactSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::CompactRequest>
-                    for CompactSvc<T> {
-                        type Response = super::CompactResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CompactRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::compact(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CompactSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/Advance" => {
-                    #[allow(non_camel_case_types)]
-                    struct AdvanceSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::AdvanceRequest>
-                    for AdvanceSvc<T> {
-                        type Response = super::AdvanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AdvanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::advance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AdvanceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/History" => {
-                    #[allow(non_camel_case_types)]
-                    struct HistorySvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::HistoryRequest>
-                    for HistorySvc<T> {
-                        type Response = super::HistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HistorySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/ImportNodes" => {
-                    #[allow(non_camel_case_types)]
-                    struct ImportNodesSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::ImportNodesRequest>
-                    for ImportNodesSvc<T> {
-                        type Response = super::ImportNodesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ImportNodesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::import_nodes(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ImportNodesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ringfence.v1.Kv/SetNodeAcl" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetNodeAclSvc<T: Kv>(pub Arc<T>);
-                    impl<T: Kv> tonic::server::UnaryService<super::SetNodeAclRequest>
-                    for SetNodeAclSvc<T> {
-                        type Response = super::SetNodeAclResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetNodeAclRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Kv>::set_node_acl(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetNodeAclSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for KvServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ringfence.v1.Kv";
-    impl<T> tonic::server::NamedService for KvServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1812,6 +1812,1514 @@ pub mod lock_history_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RangeRequest {
+    /// First key. Required, except with `prefix`, where empty means all keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// End of the range, not included. Empty: only `key` itself. Must be above `key`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: ::prost::bytes::Bytes,
+    /// All keys that begin with `key`; range_end must be empty.
+    #[prost(bool, tag = "3")]
+    pub prefix: bool,
+    /// Only the direct children of the path `key`: the keys `KEY/NAME` whose `NAME` has no "/". Deeper
+    /// keys appear as one entry with the child's path and no value. `prefix` and `range_end` must not
+    /// be set.
+    #[prost(bool, tag = "4")]
+    pub children: bool,
+    /// The most entries to return, 1 to 10000; 0 means 10000. The response also ends at 3 MiB; see
+    /// `more`.
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// Leave the values out.
+    #[prost(bool, tag = "6")]
+    pub keys_only: bool,
+    /// Return only `count`.
+    #[prost(bool, tag = "7")]
+    pub count_only: bool,
+    /// Read as of this revision; 0 means the newest.
+    #[prost(uint64, tag = "8")]
+    pub revision: u64,
+    #[prost(enumeration = "Consistency", tag = "9")]
+    pub consistency: i32,
+    /// With CONSISTENCY_STALE: wait until the member has applied at least this revision.
+    #[prost(uint64, tag = "10")]
+    pub min_revision: u64,
+    /// Reverse the order.
+    #[prost(bool, tag = "11")]
+    pub descending: bool,
+    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
+    /// must not be set.
+    #[prost(bool, tag = "12")]
+    pub from_key: bool,
+    /// The order of the entries; ties are ordered by key. The member scans the whole range
+    /// regardless of `limit`, and you can't page through the result. Not with `children`.
+    #[prost(enumeration = "range_request::Sort", tag = "13")]
+    pub sort: i32,
+    /// This and the next three fields keep only keys that were created, or last changed,
+    /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
+    #[prost(uint64, tag = "14")]
+    pub min_create_revision: u64,
+    #[prost(uint64, optional, tag = "15")]
+    pub max_create_revision: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "16")]
+    pub min_mod_revision: u64,
+    #[prost(uint64, optional, tag = "17")]
+    pub max_mod_revision: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `RangeRequest`.
+pub mod range_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Sort {
+        Key = 0,
+        /// How often the key was written since it was created.
+        Version = 1,
+        CreateRevision = 2,
+        ModRevision = 3,
+        /// Byte by byte.
+        Value = 4,
+    }
+    impl Sort {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Key => "SORT_KEY",
+                Self::Version => "SORT_VERSION",
+                Self::CreateRevision => "SORT_CREATE_REVISION",
+                Self::ModRevision => "SORT_MOD_REVISION",
+                Self::Value => "SORT_VALUE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SORT_KEY" => Some(Self::Key),
+                "SORT_VERSION" => Some(Self::Version),
+                "SORT_CREATE_REVISION" => Some(Self::CreateRevision),
+                "SORT_MOD_REVISION" => Some(Self::ModRevision),
+                "SORT_VALUE" => Some(Self::Value),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RangeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub kvs: ::prost::alloc::vec::Vec<KeyValue>,
+    /// True if the range has more keys. Call again with the last key and a zero byte as `key`, or, if
+    /// `descending`, with the last key as `range_end`. To page a prefix, don't set `prefix` then: the
+    /// range is from the prefix to the prefix with 1 added to its last byte. For pages of one state,
+    /// pass the first response's revision. You can't page with `children` or `sort`.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The number of keys in the whole range, regardless of `limit`.
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutRequest {
+    /// 1 to 4096 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// 0 to 1572864 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
+    /// and unbinds a bound key.
+    #[prost(uint64, tag = "3")]
+    pub session_id: u64,
+    /// Treat `key` as a prefix, and append a 20-digit number. The number only grows, even after keys
+    /// are deleted.
+    #[prost(bool, tag = "4")]
+    pub sequential: bool,
+    /// Return the version that was replaced.
+    #[prost(bool, tag = "5")]
+    pub prev_kv: bool,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "6")]
+    pub request_id: ::core::option::Option<RequestId>,
+    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
+    /// the key must exist (KEY_ABSENT).
+    #[prost(bool, tag = "7")]
+    pub keep_value: bool,
+    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
+    #[prost(bool, tag = "8")]
+    pub keep_session: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The key that was written (differs from the request's with `sequential`).
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The version replaced, if it was asked for and there was one.
+    #[prost(message, optional, tag = "3")]
+    pub prev_kv: ::core::option::Option<KeyValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// End of the range, not included. Empty: only `key`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: ::prost::bytes::Bytes,
+    /// All keys that begin with `key` (not empty).
+    #[prost(bool, tag = "3")]
+    pub prefix: bool,
+    /// Return what was deleted.
+    #[prost(bool, tag = "4")]
+    pub prev_kv: bool,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "5")]
+    pub request_id: ::core::option::Option<RequestId>,
+    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
+    #[prost(bool, tag = "6")]
+    pub from_key: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many keys were deleted. A range may cover 10000 keys at most (LIMIT_EXCEEDED).
+    #[prost(uint64, tag = "2")]
+    pub deleted: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub prev_kvs: ::prost::alloc::vec::Vec<KeyValue>,
+}
+/// One comparison of a transaction. It sees the state before all of the transaction's writes, even
+/// in a nested transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Compare {
+    /// How to compare the key's field with the operand in `target`. Ignored with `holds`.
+    #[prost(enumeration = "compare::Op", tag = "1")]
+    pub op: i32,
+    /// The key to compare; with `holds`, the lock's name.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
+    /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
+    /// (LIMIT_EXCEEDED). Not with `holds`.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub range_end: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "10")]
+    pub prefix: bool,
+    #[prost(bool, tag = "11")]
+    pub from_key: bool,
+    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8")]
+    pub target: ::core::option::Option<compare::Target>,
+}
+/// Nested message and enum types in `Compare`.
+pub mod compare {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Op {
+        Equal = 0,
+        NotEqual = 1,
+        Less = 2,
+        Greater = 3,
+    }
+    impl Op {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Equal => "OP_EQUAL",
+                Self::NotEqual => "OP_NOT_EQUAL",
+                Self::Less => "OP_LESS",
+                Self::Greater => "OP_GREATER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OP_EQUAL" => Some(Self::Equal),
+                "OP_NOT_EQUAL" => Some(Self::NotEqual),
+                "OP_LESS" => Some(Self::Less),
+                "OP_GREATER" => Some(Self::Greater),
+                _ => None,
+            }
+        }
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Target {
+        /// An absent key compares as not equal to any value, and neither less nor greater.
+        #[prost(bytes, tag = "3")]
+        Value(::prost::bytes::Bytes),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "4")]
+        CreateRevision(u64),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "5")]
+        ModRevision(u64),
+        /// 0 stands for an absent key.
+        #[prost(uint64, tag = "6")]
+        Version(u64),
+        /// The session that the key is bound to; 0 stands for none and for an absent key.
+        #[prost(uint64, tag = "7")]
+        SessionId(u64),
+        /// True if this token is a current owner of the lock or the election named by `key`.
+        #[prost(uint64, tag = "8")]
+        Holds(u64),
+    }
+}
+/// One operation of a transaction. A read sees the writes of the operations before it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnOp {
+    #[prost(oneof = "txn_op::Op", tags = "1, 2, 3, 4")]
+    pub op: ::core::option::Option<txn_op::Op>,
+}
+/// Nested message and enum types in `TxnOp`.
+pub mod txn_op {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Op {
+        #[prost(message, tag = "1")]
+        Range(super::RangeRequest),
+        /// request_id must not be set inside a transaction.
+        #[prost(message, tag = "2")]
+        Put(super::PutRequest),
+        #[prost(message, tag = "3")]
+        Delete(super::DeleteRequest),
+        /// A nested transaction, with its own comparisons. `request_id` must not be set.
+        /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
+        /// and operations in all.
+        #[prost(message, tag = "4")]
+        Txn(super::TxnRequest),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnOpResponse {
+    #[prost(oneof = "txn_op_response::Op", tags = "1, 2, 3, 4")]
+    pub op: ::core::option::Option<txn_op_response::Op>,
+}
+/// Nested message and enum types in `TxnOpResponse`.
+pub mod txn_op_response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Op {
+        #[prost(message, tag = "1")]
+        Range(super::RangeResponse),
+        #[prost(message, tag = "2")]
+        Put(super::PutResponse),
+        #[prost(message, tag = "3")]
+        Delete(super::DeleteResponse),
+        #[prost(message, tag = "4")]
+        Txn(super::TxnResponse),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnRequest {
+    /// The comparisons. At most 128.
+    #[prost(message, repeated, tag = "1")]
+    pub compare: ::prost::alloc::vec::Vec<Compare>,
+    /// The operations to run if all comparisons hold. At most 128.
+    #[prost(message, repeated, tag = "2")]
+    pub then: ::prost::alloc::vec::Vec<TxnOp>,
+    /// The operations to run otherwise. At most 128.
+    #[prost(message, repeated, tag = "3")]
+    pub r#else: ::prost::alloc::vec::Vec<TxnOp>,
+    /// Optional. It makes the write safe to retry.
+    #[prost(message, optional, tag = "4")]
+    pub request_id: ::core::option::Option<RequestId>,
+}
+/// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
+/// with LIMIT_EXCEEDED before it writes. These limits apply:
+///
+/// * A range returns at most 10000 entries.
+/// * The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
+/// * With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
+///
+/// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
+/// write, a range of several keys that is over these limits also ends early, and sets `more`.
+///
+/// Below level 6, a transaction with a larger response still takes effect. The member shortens its
+/// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
+/// keeps the full count.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TxnResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether all comparisons held.
+    #[prost(bool, tag = "2")]
+    pub succeeded: bool,
+    /// One response for each operation that ran, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub responses: ::prost::alloc::vec::Vec<TxnOpResponse>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactRequest {
+    /// 1 to the newest revision.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceRequest {
+    /// At least 1.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceResponse {
+    /// Its revision is the cluster's, which may be higher than the requested one.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Most versions to return, 1 to 1000; 0 means 1000.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    #[prost(enumeration = "Consistency", tag = "3")]
+    pub consistency: i32,
+    /// As in RangeRequest.
+    #[prost(uint64, tag = "4")]
+    pub min_revision: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Newest first. A deletion is an entry with `deleted` set.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<KeyVersion>,
+    /// True if `limit` or the maximum of 3 MiB left older versions out.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// Versions below this revision were compacted away.
+    #[prost(uint64, tag = "4")]
+    pub compacted_revision: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyVersion {
+    #[prost(message, optional, tag = "1")]
+    pub kv: ::core::option::Option<KeyValue>,
+    /// The key was deleted in kv.mod_revision.
+    #[prost(bool, tag = "2")]
+    pub deleted: bool,
+    /// Absent if the version was written below feature level 6, or comes from a backup.
+    #[prost(message, optional, tag = "3")]
+    pub author: ::core::option::Option<Author>,
+}
+/// The client that wrote a version, or the reason why the cluster did.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Author {
+    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
+    /// abandoned claim, or of the last keys of a closed session).
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
+    /// `sasl:alice`.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The IP address from which the client connected, which may be a proxy's.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The client had a member's machine token.
+    #[prost(bool, tag = "4")]
+    pub machine_token: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportNodesRequest {
+    /// At most 10000, each path once, and parents before their children.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<ImportedNode>,
+    /// If not 0, the cluster writes only while this session lives. Closing it fences the importer.
+    #[prost(uint64, tag = "2")]
+    pub session_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportNodesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many of the nodes were missing or different.
+    #[prost(uint64, tag = "2")]
+    pub written: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetNodeAclRequest {
+    /// Such as "/a/b".
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// 1 to 256 entries.
+    #[prost(message, repeated, tag = "2")]
+    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
+    /// Also all nodes below it. This takes several revisions, so a failed call may have set some.
+    #[prost(bool, tag = "3")]
+    pub recursive: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetNodeAclResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// How many nodes got the ACL.
+    #[prost(uint64, tag = "2")]
+    pub nodes: u64,
+}
+/// A persistent node of another system.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportedNode {
+    /// Such as "/a/b", which is stored as the key "zk/a/b".
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Absent for null, which ZooKeeper's clients distinguish from empty data.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub data: ::core::option::Option<::prost::bytes::Bytes>,
+    /// 1 to 256 entries.
+    #[prost(message, repeated, tag = "3")]
+    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
+    /// How often its data was set.
+    #[prost(uint32, tag = "4")]
+    pub version: u32,
+    /// How often its ACL was set.
+    #[prost(uint32, tag = "5")]
+    pub acl_version: u32,
+    /// The number of its next sequential child.
+    #[prost(uint64, tag = "6")]
+    pub creates: u64,
+    /// When it was created, in milliseconds since 1970.
+    #[prost(uint64, tag = "7")]
+    pub created_wall_ms: u64,
+    /// When its data was last set.
+    #[prost(uint64, tag = "8")]
+    pub modified_wall_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeAclEntry {
+    /// A sum of 1 (read), 2 (write), 4 (create), 8 (delete) and 16 (admin).
+    #[prost(uint32, tag = "1")]
+    pub permissions: u32,
+    /// Such as "world", "digest" or "ip". An entry of an unknown scheme is kept, and matches nobody.
+    #[prost(string, tag = "2")]
+    pub scheme: ::prost::alloc::string::String,
+    /// Such as "anyone", "alice:HASH" or "10.0.0.0/8".
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod kv_client {
+    #![allow(unused_variables, dead_code, missing_docs)]
+    use tonic::codegen::*;
+    #[derive(Debug, Clone)]
+    pub struct KvClient<T, F = IdentityInterceptor> {
+        inner: tonic::client::Grpc<T, F>,
+    }
+    impl KvClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: std::convert::TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl KvClient<tonic::transport::Channel> {
+        pub fn new(inner: tonic::transport::Channel) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+    }
+    impl<F: tonic::service::Interceptor> KvClient<tonic::transport::Channel, F> {
+        pub fn with_interceptor(
+            inner: tonic::transport::Channel,
+            interceptor: F,
+        ) -> KvClient<tonic::transport::Channel, F> {
+            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
+            Self { inner }
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        pub async fn range(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RangeRequest>,
+        ) -> Result<tonic::Response<super::RangeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Range");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn put(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutRequest>,
+        ) -> Result<tonic::Response<super::PutResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Put");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRequest>,
+        ) -> Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Delete");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn txn(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TxnRequest>,
+        ) -> Result<tonic::Response<super::TxnResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Txn");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn compact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompactRequest>,
+        ) -> Result<tonic::Response<super::CompactResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Compact");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn advance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdvanceRequest>,
+        ) -> Result<tonic::Response<super::AdvanceResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Advance");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HistoryRequest>,
+        ) -> Result<tonic::Response<super::HistoryResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/History");
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn import_nodes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportNodesRequest>,
+        ) -> Result<tonic::Response<super::ImportNodesResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Kv/ImportNodes",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn set_node_acl(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetNodeAclRequest>,
+        ) -> Result<tonic::Response<super::SetNodeAclResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.Kv/SetNodeAcl",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod kv_server {
+    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
+    use tonic::codegen::{
+        http::uri::PathAndQuery,
+        futures::{
+            stream::{self, Stream, StreamExt},
+            future::FutureExt,
+        },
+        *,
+    };
+    #[async_trait]
+    pub trait Kv: Send + Sync + 'static {
+        async fn range(
+            &self,
+            request: tonic::Request<super::RangeRequest>,
+        ) -> Result<tonic::Response<super::RangeResponse>, tonic::Status>;
+        async fn put(
+            &self,
+            request: tonic::Request<super::PutRequest>,
+        ) -> Result<tonic::Response<super::PutResponse>, tonic::Status>;
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteRequest>,
+        ) -> Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+        async fn txn(
+            &self,
+            request: tonic::Request<super::TxnRequest>,
+        ) -> Result<tonic::Response<super::TxnResponse>, tonic::Status>;
+        async fn compact(
+            &self,
+            request: tonic::Request<super::CompactRequest>,
+        ) -> Result<tonic::Response<super::CompactResponse>, tonic::Status>;
+        async fn advance(
+            &self,
+            request: tonic::Request<super::AdvanceRequest>,
+        ) -> Result<tonic::Response<super::AdvanceResponse>, tonic::Status>;
+        async fn history(
+            &self,
+            request: tonic::Request<super::HistoryRequest>,
+        ) -> Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
+        async fn import_nodes(
+            &self,
+            request: tonic::Request<super::ImportNodesRequest>,
+        ) -> Result<tonic::Response<super::ImportNodesResponse>, tonic::Status>;
+        async fn set_node_acl(
+            &self,
+            request: tonic::Request<super::SetNodeAclRequest>,
+        ) -> Result<tonic::Response<super::SetNodeAclResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct KvServer<T: Kv, F> {
+        inner: Arc<T>,
+        interceptor: F,
+    }
+    impl<T: Kv> KvServer<T, IdentityInterceptor> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self { inner, interceptor: Ok }
+        }
+    }
+    impl<T: Kv, F> KvServer<T, F>
+    where
+        F: tonic::service::Interceptor,
+    {
+        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
+            Self {
+                inner: Arc::new(inner),
+                interceptor,
+            }
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+    }
+    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
+    for KvServer<T, F>
+    where
+        T: Kv,
+        F: tonic::service::Interceptor,
+    {
+        type Response = tonic::Response<BoxMessageStream>;
+        type Error = tonic::Status;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(
+            &mut self,
+            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
+        ) -> Self::Future {
+            let inner = self.inner.clone();
+            let mut request = match request.intercept(&mut self.interceptor) {
+                Ok(r) => r,
+                Err(e) => return Box::pin(async move { Err(e) }),
+            };
+            match path.path() {
+                "/ringfence.v1.Kv/Range" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::RangeRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .range(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/Put" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::PutRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).put(request).await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/Delete" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::DeleteRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .delete(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/Txn" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::TxnRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).txn(request).await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/Compact" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::CompactRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .compact(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/Advance" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::AdvanceRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .advance(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/History" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::HistoryRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .history(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/ImportNodes" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::ImportNodesRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .import_nodes(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.Kv/SetNodeAcl" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::SetNodeAclRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .set_node_acl(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
+                    })
+                }
+            }
+        }
+    }
+    impl<T, F> Clone for KvServer<T, F>
+    where
+        T: Kv,
+        F: Clone,
+    {
+        fn clone(&self) -> Self {
+            Self {
+                inner: self.inner.clone(),
+                interceptor: self.interceptor.clone(),
+            }
+        }
+    }
+    impl<T, F> tonic::transport::NamedService for KvServer<T, F>
+    where
+        T: Kv,
+        F: tonic::service::Interceptor,
+    {
+        const NAME: &'static str = "ringfence.v1.Kv";
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyChangesRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Selects all keys that begin with `key`, except the claims of locks.
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+    /// Leaves out the changes before this time.
+    #[prost(uint64, tag = "3")]
+    pub since_wall_ms: u64,
+    /// Leaves out the changes after this time; 0 for no bound.
+    #[prost(uint64, tag = "4")]
+    pub until_wall_ms: u64,
+    /// 1 to 1000; 0 means 1000. The response also ends at 3 MiB.
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+    /// The revision and the key of the previous page's last change.
+    #[prost(uint64, tag = "6")]
+    pub after_revision: u64,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub after_key: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Consistency", tag = "8")]
+    pub consistency: i32,
+    /// As in RangeRequest.
+    #[prost(uint64, tag = "9")]
+    pub min_revision: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyChangesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The changes of one revision are in key order.
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<KeyChange>,
+    /// Whether older changes follow.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The times in which changes of these keys may be missing, oldest first. Short-lived versions may
+    /// be missing at any time; a key's `version` then skips numbers.
+    #[prost(message, repeated, tag = "4")]
+    pub gaps: ::prost::alloc::vec::Vec<Period>,
+    /// The members that didn't add their records.
+    #[prost(uint64, repeated, tag = "5")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// The caller may read only some keys of the prefix.
+    #[prost(bool, tag = "6")]
+    pub partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyChange {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<KeyVersion>,
+    /// The write's value was purged, or isn't recorded.
+    #[prost(bool, tag = "2")]
+    pub value_lost: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyDiffRequest {
+    /// Empty for all keys.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The moment, as a revision or as a time. With neither, the response lists all current keys as
+    /// new ones.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(uint64, tag = "3")]
+    pub wall_ms: u64,
+    /// The previous page's `next_key`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub from_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyDiffResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The keys whose values differ or may differ, and those with a `kind`.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<KeyDifference>,
+    /// The start of the next page; empty on the last page.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub next_key: ::prost::bytes::Bytes,
+    /// Ranges in which further keys may have existed at that moment, and were deleted since.
+    #[prost(message, repeated, tag = "4")]
+    pub lost: ::prost::alloc::vec::Vec<LostKeys>,
+    /// If not 0, no member that answered has all changes from the moment up to this time.
+    #[prost(uint64, tag = "5")]
+    pub complete_since_wall_ms: u64,
+    /// The members that didn't add their records.
+    #[prost(uint64, repeated, tag = "6")]
+    pub silent_members: ::prost::alloc::vec::Vec<u64>,
+    /// Whether `zk` and the keys below `zk/` are ZooKeeper's nodes.
+    #[prost(bool, tag = "7")]
+    pub has_tree: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyDifference {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The key's revision now; 0 if it doesn't exist.
+    #[prost(uint64, tag = "2")]
+    pub mod_revision: u64,
+    /// Its value now. Empty for a key with a `kind`, and for a node that also has `earlier_value`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// Its value at that moment. Absent if the key didn't exist, and with `unknown` or a `kind`.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub earlier_value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// No member has the key's version of that moment.
+    #[prost(bool, tag = "5")]
+    pub unknown: bool,
+    /// Empty for a plain key. Otherwise the key is or was a `claim`, has or had a `session` or an
+    /// `expiry`, or is a record of `once`.
+    #[prost(string, tag = "6")]
+    pub kind: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostKeys {
+    /// Both are included.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub last: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyPurgeRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Selects all keys that begin with `key`.
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyPurgeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The history was compacted up to this revision; 0 if it had none of the values.
+    #[prost(uint64, tag = "2")]
+    pub compacted_revision: u64,
+    /// How many of the keys exist, and so keep their current values.
+    #[prost(uint64, tag = "3")]
+    pub current_keys: u64,
+    /// The members that haven't confirmed the purge. Each purges when it next reaches one that has.
+    #[prost(uint64, repeated, tag = "4")]
+    pub pending_members: ::prost::alloc::vec::Vec<u64>,
+}
+/// Generated client implementations.
+pub mod key_history_client {
+    #![allow(unused_variables, dead_code, missing_docs)]
+    use tonic::codegen::*;
+    #[derive(Debug, Clone)]
+    pub struct KeyHistoryClient<T, F = IdentityInterceptor> {
+        inner: tonic::client::Grpc<T, F>,
+    }
+    impl KeyHistoryClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: std::convert::TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl KeyHistoryClient<tonic::transport::Channel> {
+        pub fn new(inner: tonic::transport::Channel) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+    }
+    impl<F: tonic::service::Interceptor> KeyHistoryClient<tonic::transport::Channel, F> {
+        pub fn with_interceptor(
+            inner: tonic::transport::Channel,
+            interceptor: F,
+        ) -> KeyHistoryClient<tonic::transport::Channel, F> {
+            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
+            Self { inner }
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, limit: usize) -> Self {
+            self
+        }
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyChangesRequest>,
+        ) -> Result<tonic::Response<super::KeyChangesResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/List",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn diff(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyDiffRequest>,
+        ) -> Result<tonic::Response<super::KeyDiffResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/Diff",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+        pub async fn purge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KeyPurgeRequest>,
+        ) -> Result<tonic::Response<super::KeyPurgeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::new(
+                        tonic::Code::Unknown,
+                        format!("Service was not ready: {e}"),
+                    )
+                })?;
+            let codec = ();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ringfence.v1.KeyHistory/Purge",
+            );
+            self.inner.unary(request.into_request(), path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod key_history_server {
+    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
+    use tonic::codegen::{
+        http::uri::PathAndQuery,
+        futures::{
+            stream::{self, Stream, StreamExt},
+            future::FutureExt,
+        },
+        *,
+    };
+    #[async_trait]
+    pub trait KeyHistory: Send + Sync + 'static {
+        async fn list(
+            &self,
+            request: tonic::Request<super::KeyChangesRequest>,
+        ) -> Result<tonic::Response<super::KeyChangesResponse>, tonic::Status>;
+        async fn diff(
+            &self,
+            request: tonic::Request<super::KeyDiffRequest>,
+        ) -> Result<tonic::Response<super::KeyDiffResponse>, tonic::Status>;
+        async fn purge(
+            &self,
+            request: tonic::Request<super::KeyPurgeRequest>,
+        ) -> Result<tonic::Response<super::KeyPurgeResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct KeyHistoryServer<T: KeyHistory, F> {
+        inner: Arc<T>,
+        interceptor: F,
+    }
+    impl<T: KeyHistory> KeyHistoryServer<T, IdentityInterceptor> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self { inner, interceptor: Ok }
+        }
+    }
+    impl<T: KeyHistory, F> KeyHistoryServer<T, F>
+    where
+        F: tonic::service::Interceptor,
+    {
+        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
+            Self {
+                inner: Arc::new(inner),
+                interceptor,
+            }
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        #[must_use]
+        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        #[must_use]
+        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
+            self
+        }
+    }
+    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
+    for KeyHistoryServer<T, F>
+    where
+        T: KeyHistory,
+        F: tonic::service::Interceptor,
+    {
+        type Response = tonic::Response<BoxMessageStream>;
+        type Error = tonic::Status;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(
+            &mut self,
+            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
+        ) -> Self::Future {
+            let inner = self.inner.clone();
+            let mut request = match request.intercept(&mut self.interceptor) {
+                Ok(r) => r,
+                Err(e) => return Box::pin(async move { Err(e) }),
+            };
+            match path.path() {
+                "/ringfence.v1.KeyHistory/List" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::KeyChangesRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).list(request).await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.KeyHistory/Diff" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first.unwrap().downcast::<super::KeyDiffRequest>().unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner).diff(request).await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                "/ringfence.v1.KeyHistory/Purge" => {
+                    let inner = self.inner.clone();
+                    Box::pin(async move {
+                        let request = request
+                            .map(|mut stream| {
+                                let first = stream.next().now_or_never().unwrap().unwrap();
+                                *first
+                                    .unwrap()
+                                    .downcast::<super::KeyPurgeRequest>()
+                                    .unwrap()
+                            });
+                        let response: tonic::Response<_> = (*inner)
+                            .purge(request)
+                            .await?;
+                        Ok(
+                            response
+                                .map(|msg| {
+                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
+                                        .boxed()
+                                }),
+                        )
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
+                    })
+                }
+            }
+        }
+    }
+    impl<T, F> Clone for KeyHistoryServer<T, F>
+    where
+        T: KeyHistory,
+        F: Clone,
+    {
+        fn clone(&self) -> Self {
+            Self {
+                inner: self.inner.clone(),
+                interceptor: self.interceptor.clone(),
+            }
+        }
+    }
+    impl<T, F> tonic::transport::NamedService for KeyHistoryServer<T, F>
+    where
+        T: KeyHistory,
+        F: tonic::service::Interceptor,
+    {
+        const NAME: &'static str = "ringfence.v1.KeyHistory";
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessLoginRequest {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
@@ -3457,1069 +4965,6 @@ pub mod election_server {
         F: tonic::service::Interceptor,
     {
         const NAME: &'static str = "ringfence.v1.Election";
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RangeRequest {
-    /// First key. Required, except with `prefix`, where empty means all keys.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// End of the range, not included. Empty: only `key` itself. Must be above `key`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub range_end: ::prost::bytes::Bytes,
-    /// All keys that begin with `key`; range_end must be empty.
-    #[prost(bool, tag = "3")]
-    pub prefix: bool,
-    /// Only the direct children of the path `key`: the keys `KEY/NAME` whose `NAME` has no "/". Deeper
-    /// keys appear as one entry with the child's path and no value. `prefix` and `range_end` must not
-    /// be set.
-    #[prost(bool, tag = "4")]
-    pub children: bool,
-    /// The most entries to return, 1 to 10000; 0 means 10000. The response also ends at 3 MiB; see
-    /// `more`.
-    #[prost(uint32, tag = "5")]
-    pub limit: u32,
-    /// Leave the values out.
-    #[prost(bool, tag = "6")]
-    pub keys_only: bool,
-    /// Return only `count`.
-    #[prost(bool, tag = "7")]
-    pub count_only: bool,
-    /// Read as of this revision; 0 means the newest.
-    #[prost(uint64, tag = "8")]
-    pub revision: u64,
-    #[prost(enumeration = "Consistency", tag = "9")]
-    pub consistency: i32,
-    /// With CONSISTENCY_STALE: wait until the member has applied at least this revision.
-    #[prost(uint64, tag = "10")]
-    pub min_revision: u64,
-    /// Reverse the order.
-    #[prost(bool, tag = "11")]
-    pub descending: bool,
-    /// `key` and all keys above it; empty for all keys. `range_end`, `prefix` and `children`
-    /// must not be set.
-    #[prost(bool, tag = "12")]
-    pub from_key: bool,
-    /// The order of the entries; ties are ordered by key. The member scans the whole range
-    /// regardless of `limit`, and you can't page through the result. Not with `children`.
-    #[prost(enumeration = "range_request::Sort", tag = "13")]
-    pub sort: i32,
-    /// This and the next three fields keep only keys that were created, or last changed,
-    /// within these revisions, inclusive. `count` ignores these filters. Not with `children`.
-    #[prost(uint64, tag = "14")]
-    pub min_create_revision: u64,
-    #[prost(uint64, optional, tag = "15")]
-    pub max_create_revision: ::core::option::Option<u64>,
-    #[prost(uint64, tag = "16")]
-    pub min_mod_revision: u64,
-    #[prost(uint64, optional, tag = "17")]
-    pub max_mod_revision: ::core::option::Option<u64>,
-}
-/// Nested message and enum types in `RangeRequest`.
-pub mod range_request {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Sort {
-        Key = 0,
-        /// How often the key was written since it was created.
-        Version = 1,
-        CreateRevision = 2,
-        ModRevision = 3,
-        /// Byte by byte.
-        Value = 4,
-    }
-    impl Sort {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Key => "SORT_KEY",
-                Self::Version => "SORT_VERSION",
-                Self::CreateRevision => "SORT_CREATE_REVISION",
-                Self::ModRevision => "SORT_MOD_REVISION",
-                Self::Value => "SORT_VALUE",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "SORT_KEY" => Some(Self::Key),
-                "SORT_VERSION" => Some(Self::Version),
-                "SORT_CREATE_REVISION" => Some(Self::CreateRevision),
-                "SORT_MOD_REVISION" => Some(Self::ModRevision),
-                "SORT_VALUE" => Some(Self::Value),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RangeResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub kvs: ::prost::alloc::vec::Vec<KeyValue>,
-    /// True if the range has more keys. Call again with the last key and a zero byte as `key`, or, if
-    /// `descending`, with the last key as `range_end`. To page a prefix, don't set `prefix` then: the
-    /// range is from the prefix to the prefix with 1 added to its last byte. For pages of one state,
-    /// pass the first response's revision. You can't page with `children` or `sort`.
-    #[prost(bool, tag = "3")]
-    pub more: bool,
-    /// The number of keys in the whole range, regardless of `limit`.
-    #[prost(uint64, tag = "4")]
-    pub count: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutRequest {
-    /// 1 to 4096 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// 0 to 1572864 bytes.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub value: ::prost::bytes::Bytes,
-    /// Bind the key to this session, so that it is deleted when the session ends. 0 means no session,
-    /// and unbinds a bound key.
-    #[prost(uint64, tag = "3")]
-    pub session_id: u64,
-    /// Treat `key` as a prefix, and append a 20-digit number. The number only grows, even after keys
-    /// are deleted.
-    #[prost(bool, tag = "4")]
-    pub sequential: bool,
-    /// Return the version that was replaced.
-    #[prost(bool, tag = "5")]
-    pub prev_kv: bool,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "6")]
-    pub request_id: ::core::option::Option<RequestId>,
-    /// Keep the key's value, to bind the key to another session. `value` must be empty, and
-    /// the key must exist (KEY_ABSENT).
-    #[prost(bool, tag = "7")]
-    pub keep_value: bool,
-    /// Keep the key's session. `session_id` must be 0, and the key must exist (KEY_ABSENT).
-    #[prost(bool, tag = "8")]
-    pub keep_session: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The key that was written (differs from the request's with `sequential`).
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: ::prost::bytes::Bytes,
-    /// The version replaced, if it was asked for and there was one.
-    #[prost(message, optional, tag = "3")]
-    pub prev_kv: ::core::option::Option<KeyValue>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// End of the range, not included. Empty: only `key`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub range_end: ::prost::bytes::Bytes,
-    /// All keys that begin with `key` (not empty).
-    #[prost(bool, tag = "3")]
-    pub prefix: bool,
-    /// Return what was deleted.
-    #[prost(bool, tag = "4")]
-    pub prev_kv: bool,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "5")]
-    pub request_id: ::core::option::Option<RequestId>,
-    /// `key` (not empty) and all keys above it; `range_end` and `prefix` must not be set.
-    #[prost(bool, tag = "6")]
-    pub from_key: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many keys were deleted. A range may cover 10000 keys at most (LIMIT_EXCEEDED).
-    #[prost(uint64, tag = "2")]
-    pub deleted: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub prev_kvs: ::prost::alloc::vec::Vec<KeyValue>,
-}
-/// One comparison of a transaction. It sees the state before all of the transaction's writes, even
-/// in a nested transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Compare {
-    /// How to compare the key's field with the operand in `target`. Ignored with `holds`.
-    #[prost(enumeration = "compare::Op", tag = "1")]
-    pub op: i32,
-    /// The key to compare; with `holds`, the lock's name.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: ::prost::bytes::Bytes,
-    /// This and the next two fields select a range, as in RangeRequest. Every key in it must
-    /// satisfy the comparison, and an empty range compares as one absent key. At most 10000 keys
-    /// (LIMIT_EXCEEDED). Not with `holds`.
-    #[prost(bytes = "bytes", tag = "9")]
-    pub range_end: ::prost::bytes::Bytes,
-    #[prost(bool, tag = "10")]
-    pub prefix: bool,
-    #[prost(bool, tag = "11")]
-    pub from_key: bool,
-    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8")]
-    pub target: ::core::option::Option<compare::Target>,
-}
-/// Nested message and enum types in `Compare`.
-pub mod compare {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Op {
-        Equal = 0,
-        NotEqual = 1,
-        Less = 2,
-        Greater = 3,
-    }
-    impl Op {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Equal => "OP_EQUAL",
-                Self::NotEqual => "OP_NOT_EQUAL",
-                Self::Less => "OP_LESS",
-                Self::Greater => "OP_GREATER",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "OP_EQUAL" => Some(Self::Equal),
-                "OP_NOT_EQUAL" => Some(Self::NotEqual),
-                "OP_LESS" => Some(Self::Less),
-                "OP_GREATER" => Some(Self::Greater),
-                _ => None,
-            }
-        }
-    }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Target {
-        /// An absent key compares as not equal to any value, and neither less nor greater.
-        #[prost(bytes, tag = "3")]
-        Value(::prost::bytes::Bytes),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "4")]
-        CreateRevision(u64),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "5")]
-        ModRevision(u64),
-        /// 0 stands for an absent key.
-        #[prost(uint64, tag = "6")]
-        Version(u64),
-        /// The session that the key is bound to; 0 stands for none and for an absent key.
-        #[prost(uint64, tag = "7")]
-        SessionId(u64),
-        /// True if this token is a current owner of the lock or the election named by `key`.
-        #[prost(uint64, tag = "8")]
-        Holds(u64),
-    }
-}
-/// One operation of a transaction. A read sees the writes of the operations before it.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnOp {
-    #[prost(oneof = "txn_op::Op", tags = "1, 2, 3, 4")]
-    pub op: ::core::option::Option<txn_op::Op>,
-}
-/// Nested message and enum types in `TxnOp`.
-pub mod txn_op {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Op {
-        #[prost(message, tag = "1")]
-        Range(super::RangeRequest),
-        /// request_id must not be set inside a transaction.
-        #[prost(message, tag = "2")]
-        Put(super::PutRequest),
-        #[prost(message, tag = "3")]
-        Delete(super::DeleteRequest),
-        /// A nested transaction, with its own comparisons. `request_id` must not be set.
-        /// Transactions nest at most 16 deep, including the outer one, and have at most 4096 comparisons
-        /// and operations in all.
-        #[prost(message, tag = "4")]
-        Txn(super::TxnRequest),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnOpResponse {
-    #[prost(oneof = "txn_op_response::Op", tags = "1, 2, 3, 4")]
-    pub op: ::core::option::Option<txn_op_response::Op>,
-}
-/// Nested message and enum types in `TxnOpResponse`.
-pub mod txn_op_response {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Op {
-        #[prost(message, tag = "1")]
-        Range(super::RangeResponse),
-        #[prost(message, tag = "2")]
-        Put(super::PutResponse),
-        #[prost(message, tag = "3")]
-        Delete(super::DeleteResponse),
-        #[prost(message, tag = "4")]
-        Txn(super::TxnResponse),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnRequest {
-    /// The comparisons. At most 128.
-    #[prost(message, repeated, tag = "1")]
-    pub compare: ::prost::alloc::vec::Vec<Compare>,
-    /// The operations to run if all comparisons hold. At most 128.
-    #[prost(message, repeated, tag = "2")]
-    pub then: ::prost::alloc::vec::Vec<TxnOp>,
-    /// The operations to run otherwise. At most 128.
-    #[prost(message, repeated, tag = "3")]
-    pub r#else: ::prost::alloc::vec::Vec<TxnOp>,
-    /// Optional. It makes the write safe to retry.
-    #[prost(message, optional, tag = "4")]
-    pub request_id: ::core::option::Option<RequestId>,
-}
-/// At most 4 MiB. From feature level 6 on, a transaction delivers all that it has read, or fails
-/// with LIMIT_EXCEEDED before it writes. These limits apply:
-///
-/// * A range returns at most 10000 entries.
-/// * The keys and values of all entries, in ranges and previous versions, take at most 3 MiB.
-/// * With 72 more bytes for each entry, and the keys of all puts, they take at most 3.75 MiB.
-///
-/// A range that ends at its own `limit` sets `more`, and is no error. If the branch that runs has no
-/// write, a range of several keys that is over these limits also ends early, and sets `more`.
-///
-/// Below level 6, a transaction with a larger response still takes effect. The member shortens its
-/// ranges, and sets `more` in them. Then it shortens the `prev_kvs` of deletions, whose `deleted`
-/// keeps the full count.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TxnResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether all comparisons held.
-    #[prost(bool, tag = "2")]
-    pub succeeded: bool,
-    /// One response for each operation that ran, in order.
-    #[prost(message, repeated, tag = "3")]
-    pub responses: ::prost::alloc::vec::Vec<TxnOpResponse>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompactRequest {
-    /// 1 to the newest revision.
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CompactResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdvanceRequest {
-    /// At least 1.
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AdvanceResponse {
-    /// Its revision is the cluster's, which may be higher than the requested one.
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HistoryRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// Most versions to return, 1 to 1000; 0 means 1000.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-    #[prost(enumeration = "Consistency", tag = "3")]
-    pub consistency: i32,
-    /// As in RangeRequest.
-    #[prost(uint64, tag = "4")]
-    pub min_revision: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HistoryResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Newest first. A deletion is an entry with `deleted` set.
-    #[prost(message, repeated, tag = "2")]
-    pub versions: ::prost::alloc::vec::Vec<KeyVersion>,
-    /// True if `limit` or the maximum of 3 MiB left older versions out.
-    #[prost(bool, tag = "3")]
-    pub more: bool,
-    /// Versions below this revision were compacted away.
-    #[prost(uint64, tag = "4")]
-    pub compacted_revision: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyVersion {
-    #[prost(message, optional, tag = "1")]
-    pub kv: ::core::option::Option<KeyValue>,
-    /// The key was deleted in kv.mod_revision.
-    #[prost(bool, tag = "2")]
-    pub deleted: bool,
-    /// Absent if the version was written below feature level 6, or comes from a backup.
-    #[prost(message, optional, tag = "3")]
-    pub author: ::core::option::Option<Author>,
-}
-/// The client that wrote a version, or the reason why the cluster did.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Author {
-    /// `client`, `session_expiry`, `key_expiry` (the key's own time ran out), or `cleanup` (of an
-    /// abandoned claim, or of the last keys of a closed session).
-    #[prost(string, tag = "1")]
-    pub cause: ::prost::alloc::string::String,
-    /// The client's user; empty if anonymous. A ZooKeeper client without one has its login, such as
-    /// `sasl:alice`.
-    #[prost(string, tag = "2")]
-    pub user: ::prost::alloc::string::String,
-    /// The IP address from which the client connected, which may be a proxy's.
-    #[prost(string, tag = "3")]
-    pub address: ::prost::alloc::string::String,
-    /// The client had a member's machine token.
-    #[prost(bool, tag = "4")]
-    pub machine_token: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ImportNodesRequest {
-    /// At most 10000, each path once, and parents before their children.
-    #[prost(message, repeated, tag = "1")]
-    pub nodes: ::prost::alloc::vec::Vec<ImportedNode>,
-    /// If not 0, the cluster writes only while this session lives. Closing it fences the importer.
-    #[prost(uint64, tag = "2")]
-    pub session_id: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ImportNodesResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many of the nodes were missing or different.
-    #[prost(uint64, tag = "2")]
-    pub written: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SetNodeAclRequest {
-    /// Such as "/a/b".
-    #[prost(string, tag = "1")]
-    pub path: ::prost::alloc::string::String,
-    /// 1 to 256 entries.
-    #[prost(message, repeated, tag = "2")]
-    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
-    /// Also all nodes below it. This takes several revisions, so a failed call may have set some.
-    #[prost(bool, tag = "3")]
-    pub recursive: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetNodeAclResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// How many nodes got the ACL.
-    #[prost(uint64, tag = "2")]
-    pub nodes: u64,
-}
-/// A persistent node of another system.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ImportedNode {
-    /// Such as "/a/b", which is stored as the key "zk/a/b".
-    #[prost(string, tag = "1")]
-    pub path: ::prost::alloc::string::String,
-    /// Absent for null, which ZooKeeper's clients distinguish from empty data.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub data: ::core::option::Option<::prost::bytes::Bytes>,
-    /// 1 to 256 entries.
-    #[prost(message, repeated, tag = "3")]
-    pub acl: ::prost::alloc::vec::Vec<NodeAclEntry>,
-    /// How often its data was set.
-    #[prost(uint32, tag = "4")]
-    pub version: u32,
-    /// How often its ACL was set.
-    #[prost(uint32, tag = "5")]
-    pub acl_version: u32,
-    /// The number of its next sequential child.
-    #[prost(uint64, tag = "6")]
-    pub creates: u64,
-    /// When it was created, in milliseconds since 1970.
-    #[prost(uint64, tag = "7")]
-    pub created_wall_ms: u64,
-    /// When its data was last set.
-    #[prost(uint64, tag = "8")]
-    pub modified_wall_ms: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NodeAclEntry {
-    /// A sum of 1 (read), 2 (write), 4 (create), 8 (delete) and 16 (admin).
-    #[prost(uint32, tag = "1")]
-    pub permissions: u32,
-    /// Such as "world", "digest" or "ip". An entry of an unknown scheme is kept, and matches nobody.
-    #[prost(string, tag = "2")]
-    pub scheme: ::prost::alloc::string::String,
-    /// Such as "anyone", "alice:HASH" or "10.0.0.0/8".
-    #[prost(string, tag = "3")]
-    pub id: ::prost::alloc::string::String,
-}
-/// Generated client implementations.
-pub mod kv_client {
-    #![allow(unused_variables, dead_code, missing_docs)]
-    use tonic::codegen::*;
-    #[derive(Debug, Clone)]
-    pub struct KvClient<T, F = IdentityInterceptor> {
-        inner: tonic::client::Grpc<T, F>,
-    }
-    impl KvClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: std::convert::TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl KvClient<tonic::transport::Channel> {
-        pub fn new(inner: tonic::transport::Channel) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-    }
-    impl<F: tonic::service::Interceptor> KvClient<tonic::transport::Channel, F> {
-        pub fn with_interceptor(
-            inner: tonic::transport::Channel,
-            interceptor: F,
-        ) -> KvClient<tonic::transport::Channel, F> {
-            let inner = tonic::client::Grpc::with_interceptor(inner, interceptor);
-            Self { inner }
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        #[must_use]
-        pub fn max_encoding_message_size(self, limit: usize) -> Self {
-            self
-        }
-        pub async fn range(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RangeRequest>,
-        ) -> Result<tonic::Response<super::RangeResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Range");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn put(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PutRequest>,
-        ) -> Result<tonic::Response<super::PutResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Put");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn delete(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteRequest>,
-        ) -> Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Delete");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn txn(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TxnRequest>,
-        ) -> Result<tonic::Response<super::TxnResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Txn");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn compact(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CompactRequest>,
-        ) -> Result<tonic::Response<super::CompactResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Compact");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn advance(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AdvanceRequest>,
-        ) -> Result<tonic::Response<super::AdvanceResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/Advance");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn history(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HistoryRequest>,
-        ) -> Result<tonic::Response<super::HistoryResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static("/ringfence.v1.Kv/History");
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn import_nodes(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ImportNodesRequest>,
-        ) -> Result<tonic::Response<super::ImportNodesResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Kv/ImportNodes",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-        pub async fn set_node_acl(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetNodeAclRequest>,
-        ) -> Result<tonic::Response<super::SetNodeAclResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::new(
-                        tonic::Code::Unknown,
-                        format!("Service was not ready: {e}"),
-                    )
-                })?;
-            let codec = ();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ringfence.v1.Kv/SetNodeAcl",
-            );
-            self.inner.unary(request.into_request(), path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod kv_server {
-    #![allow(unused_imports, unused_variables, dead_code, missing_docs, unused_mut)]
-    use tonic::codegen::{
-        http::uri::PathAndQuery,
-        futures::{
-            stream::{self, Stream, StreamExt},
-            future::FutureExt,
-        },
-        *,
-    };
-    #[async_trait]
-    pub trait Kv: Send + Sync + 'static {
-        async fn range(
-            &self,
-            request: tonic::Request<super::RangeRequest>,
-        ) -> Result<tonic::Response<super::RangeResponse>, tonic::Status>;
-        async fn put(
-            &self,
-            request: tonic::Request<super::PutRequest>,
-        ) -> Result<tonic::Response<super::PutResponse>, tonic::Status>;
-        async fn delete(
-            &self,
-            request: tonic::Request<super::DeleteRequest>,
-        ) -> Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
-        async fn txn(
-            &self,
-            request: tonic::Request<super::TxnRequest>,
-        ) -> Result<tonic::Response<super::TxnResponse>, tonic::Status>;
-        async fn compact(
-            &self,
-            request: tonic::Request<super::CompactRequest>,
-        ) -> Result<tonic::Response<super::CompactResponse>, tonic::Status>;
-        async fn advance(
-            &self,
-            request: tonic::Request<super::AdvanceRequest>,
-        ) -> Result<tonic::Response<super::AdvanceResponse>, tonic::Status>;
-        async fn history(
-            &self,
-            request: tonic::Request<super::HistoryRequest>,
-        ) -> Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
-        async fn import_nodes(
-            &self,
-            request: tonic::Request<super::ImportNodesRequest>,
-        ) -> Result<tonic::Response<super::ImportNodesResponse>, tonic::Status>;
-        async fn set_node_acl(
-            &self,
-            request: tonic::Request<super::SetNodeAclRequest>,
-        ) -> Result<tonic::Response<super::SetNodeAclResponse>, tonic::Status>;
-    }
-    #[derive(Debug)]
-    pub struct KvServer<T: Kv, F> {
-        inner: Arc<T>,
-        interceptor: F,
-    }
-    impl<T: Kv> KvServer<T, IdentityInterceptor> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self { inner, interceptor: Ok }
-        }
-    }
-    impl<T: Kv, F> KvServer<T, F>
-    where
-        F: tonic::service::Interceptor,
-    {
-        pub fn with_interceptor(inner: T, interceptor: F) -> Self {
-            Self {
-                inner: Arc::new(inner),
-                interceptor,
-            }
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(self, _encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(self, _encoding: CompressionEncoding) -> Self {
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        #[must_use]
-        pub fn max_decoding_message_size(self, _limit: usize) -> Self {
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        #[must_use]
-        pub fn max_encoding_message_size(self, _limit: usize) -> Self {
-            self
-        }
-    }
-    impl<T, F> tonic::codegen::Service<(PathAndQuery, tonic::Request<BoxMessageStream>)>
-    for KvServer<T, F>
-    where
-        T: Kv,
-        F: tonic::service::Interceptor,
-    {
-        type Response = tonic::Response<BoxMessageStream>;
-        type Error = tonic::Status;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(
-            &mut self,
-            (path, request): (PathAndQuery, tonic::Request<BoxMessageStream>),
-        ) -> Self::Future {
-            let inner = self.inner.clone();
-            let mut request = match request.intercept(&mut self.interceptor) {
-                Ok(r) => r,
-                Err(e) => return Box::pin(async move { Err(e) }),
-            };
-            match path.path() {
-                "/ringfence.v1.Kv/Range" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::RangeRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .range(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/Put" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::PutRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner).put(request).await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/Delete" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::DeleteRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .delete(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/Txn" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::TxnRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner).txn(request).await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/Compact" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::CompactRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .compact(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/Advance" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::AdvanceRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .advance(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/History" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first.unwrap().downcast::<super::HistoryRequest>().unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .history(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/ImportNodes" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first
-                                    .unwrap()
-                                    .downcast::<super::ImportNodesRequest>()
-                                    .unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .import_nodes(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                "/ringfence.v1.Kv/SetNodeAcl" => {
-                    let inner = self.inner.clone();
-                    Box::pin(async move {
-                        let request = request
-                            .map(|mut stream| {
-                                let first = stream.next().now_or_never().unwrap().unwrap();
-                                *first
-                                    .unwrap()
-                                    .downcast::<super::SetNodeAclRequest>()
-                                    .unwrap()
-                            });
-                        let response: tonic::Response<_> = (*inner)
-                            .set_node_acl(request)
-                            .await?;
-                        Ok(
-                            response
-                                .map(|msg| {
-                                    stream::once(async move { Ok(Box::new(msg) as BoxMessage) })
-                                        .boxed()
-                                }),
-                        )
-                    })
-                }
-                _ => {
-                    Box::pin(async move {
-                        Err(tonic::Status::invalid_argument(format!("no path: {path}")))
-                    })
-                }
-            }
-        }
-    }
-    impl<T, F> Clone for KvServer<T, F>
-    where
-        T: Kv,
-        F: Clone,
-    {
-        fn clone(&self) -> Self {
-            Self {
-                inner: self.inner.clone(),
-                interceptor: self.interceptor.clone(),
-            }
-        }
-    }
-    impl<T, F> tonic::transport::NamedService for KvServer<T, F>
-    where
-        T: Kv,
-        F: tonic::service::Interceptor,
-    {
-        const NAME: &'static str = "ringfence.v1.Kv";
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,7 +10,7 @@
 //!
 //! | Room | Job |
 //! |---|---|
-//! | `observe` | Shows operators the cluster's timeline, lost locks, load and longest waits |
+//! | `observe` | Shows operators the cluster's timeline, lost locks, past keys and load |
 //! | `cluster` | Reports members' statuses and readiness, and raises the feature level |
 //! | [`streams`] | Serves long-lived calls: watches, observers and claims held by a connection |
 //! | `locks` | Claims a name, and waits for the grant |
@@ -67,7 +67,7 @@ pub use calls::write_path::{InOrder, RETRY_AFTER_RESTORE_MS};
 pub use errors::ServiceError;
 pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Header, Leaving, Member};
-pub use observe::{description::Described, lock_history, lock_keys, needle::Needle, password_uses, top};
+pub use observe::{description::Described, key_history, lock_history, lock_keys, needle::Needle, password_uses, top};
 pub use proposer::{Interest, Patience};
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;

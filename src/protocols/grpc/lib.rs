@@ -25,6 +25,7 @@ mod frontend;
 #[cfg(not(madsim))]
 pub mod fuzzing;
 mod hold;
+mod key_history;
 pub mod kv;
 mod limits;
 pub mod lock;

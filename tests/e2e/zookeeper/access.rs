@@ -157,7 +157,9 @@ async fn the_role_of_zookeepers_clients_gets_around_no_acl_through_another_proto
         assert!(refusal.to_string().contains("past the ACLs"), "{words:?}: {refusal}");
     }
     let address = cluster.node(1).client_address();
-    for path in ["/v1/kv/zk/job/holder", "/v1/browse/keys?prefix=zk/job/", "/v1/browse/lock?name=zk/job"] {
+    for path in
+        ["/v1/kv/zk/job/holder", "/v1/browse/keys?prefix=zk/job/", "/v1/browse/lock?name=zk/job", "/v1/browse/changes"]
+    {
         let body = ringfence_harness::http::ask(address, "GET", path).await.unwrap().body;
         assert!(!body.contains("the secret"), "{path}: {body}");
     }

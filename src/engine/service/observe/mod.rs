@@ -3,6 +3,7 @@
 pub mod caller_view;
 pub(crate) mod description;
 pub mod hold_times;
+pub mod key_history;
 pub(crate) mod keyset;
 pub mod lock_history;
 pub mod lock_keys;
@@ -12,3 +13,4 @@ pub(crate) mod needle;
 pub mod password_uses;
 pub mod timeline;
 pub mod top;
+mod versions;

@@ -12,13 +12,14 @@ use tower::{Service, service_fn};
 
 /// The services that reflection lists. The descriptors also contain services that this port doesn't
 /// serve.
-pub const SERVICES: [&str; 11] = [
+pub const SERVICES: [&str; 12] = [
     "ringfence.v1.Access",
     "ringfence.v1.Quota",
     "ringfence.v1.Kv",
     "ringfence.v1.Session",
     "ringfence.v1.Lock",
     "ringfence.v1.LockHistory",
+    "ringfence.v1.KeyHistory",
     "ringfence.v1.Election",
     "ringfence.v1.Watch",
     "ringfence.v1.Pipeline",

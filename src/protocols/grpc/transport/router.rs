@@ -6,9 +6,9 @@ use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 #[cfg(not(madsim))]
 use ringfence_proto::v1::{access_server::AccessServer, pipeline_server::PipelineServer, quota_server::QuotaServer};
 use ringfence_proto::v1::{
-    cluster_server::ClusterServer, election_server::ElectionServer, kv_server::KvServer,
-    lock_history_server::LockHistoryServer, lock_server::LockServer, session_server::SessionServer,
-    watch_server::WatchServer,
+    cluster_server::ClusterServer, election_server::ElectionServer, key_history_server::KeyHistoryServer,
+    kv_server::KvServer, lock_history_server::LockHistoryServer, lock_server::LockServer,
+    session_server::SessionServer, watch_server::WatchServer,
 };
 use ringfence_service::Service;
 #[cfg(not(madsim))]
@@ -18,7 +18,7 @@ use tonic::transport::{Server, server::Router as Routes};
 
 #[cfg(not(madsim))]
 use super::per_caller::PerCaller;
-use crate::{cluster::Cluster, frontend::Frontend, lock_history::LockHistory};
+use crate::{cluster::Cluster, frontend::Frontend, key_history::KeyHistory, lock_history::LockHistory};
 #[cfg(not(madsim))]
 use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 
@@ -62,9 +62,15 @@ pub fn routes(service: &Service, cluster: Cluster) -> Routes {
         LockHistoryServer::new(LockHistory { service, members: members.clone() })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
     };
+    let members = cluster.members.clone();
+    let key_history = move |Frontend { service }| {
+        KeyHistoryServer::new(KeyHistory { service, members: members.clone() })
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+    };
     let cluster = move |Frontend { service }| ClusterServer::new(cluster.clone().asked(service));
     begin()
         .add_service(served(service, history))
+        .add_service(served(service, key_history))
         .add_service(served(service, |caller| KvServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(service, |caller| SessionServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(service, |caller| LockServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))

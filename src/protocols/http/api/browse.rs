@@ -4,18 +4,20 @@
 use std::time::Duration;
 
 use axum::http::Method;
-use ringfence_proto::v1::LockHistoryRequest;
-use ringfence_service::lock_history;
+use ringfence_proto::v1::{KeyChangesRequest, LockHistoryRequest};
+use ringfence_service::{key_history, lock_history};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
     Answer, Ask, Route,
-    ask::LIMIT,
+    ask::{LIMIT, STALE},
     params::{Kind, Param},
     route::Gives,
 };
+use crate::Problem;
 use crate::browse::{
+    changes::{Changes, read_cursor},
     events::RecentEvents,
     holds::{PastHold, PastHolds},
     keys::{self, DeletedKey, KeyRow, Level, Listing},
@@ -52,6 +54,10 @@ const FAILED: Param = Param::new("failed", "Only holds that failed or were lost.
 const HOLDS_OFFSET: Param = Param::new("offset", "Holds to skip.", Kind::Number(0, LOSSES_MAX as u64));
 const EACH: Param = Param::new("limit", "Results of each kind, 5 unless given.", Kind::Number(1, 50));
 const LAST: Param = Param::new("last", "The time to cover, 6h unless given. Members keep 24h.", Kind::Time);
+const KEY: Param = Param::new("key", "Only this key; not with `prefix`.", Kind::Text);
+const SINCE: Param = Param::new("since_wall_ms", "Only changes from this time on.", Kind::Number(0, u64::MAX));
+const UNTIL: Param = Param::new("until_wall_ms", "Only changes up to this time.", Kind::Number(1, u64::MAX));
+const CURSOR: Param = Param::new("after", "The previous page's last change, as in its `next`.", Kind::Text);
 
 pub const ROUTES: &[Route] = &[
     Route::new(Method::GET, "/v1/browse/locks", Gives::json::<FoundLocks>(), |ask| Box::pin(find_locks(ask)))
@@ -69,6 +75,9 @@ pub const ROUTES: &[Route] = &[
     Route::new(Method::GET, "/v1/browse/keys", Gives::json::<Listing>(), |ask| Box::pin(list_keys(ask)))
         .about("One level of keys: folders with counts, and keys with previews.")
         .params(&[&PREFIX, &CLAIMS, &AFTER, &LIMIT]),
+    Route::new(Method::GET, "/v1/browse/changes", Gives::json::<Changes>(), |ask| Box::pin(list_changes(ask)))
+        .about("Who wrote or deleted keys, newest first, also before the last compaction.")
+        .params(&[&KEY, &PREFIX, &SINCE, &UNTIL, &CURSOR, &LIMIT, &STALE]),
     Route::new(Method::GET, "/v1/search", Gives::json::<SearchResults>(), |ask| Box::pin(find_all(ask)))
         .about("Finds a few hosts, locks, keys and sessions, also locks and keys that are gone.")
         .params(&[&QUERY, &EACH]),
@@ -160,6 +169,28 @@ async fn list_keys(ask: Ask) -> Answer {
     let (mut listing, last) = ask.service.browse(move |visible| level.list(visible)).await?;
     listing.next = last.map(|last| ask.next_page(&last));
     ask.found(&listing)
+}
+
+async fn list_changes(ask: Ask) -> Answer {
+    let (key, prefix) = (ask.params.text(&KEY), ask.params.text(&PREFIX));
+    if key.is_some() && prefix.is_some() {
+        return Err(Problem::invalid("give either key or prefix"));
+    }
+    let invalid = || Problem::invalid("after: it must be REVISION:KEY, as in the previous page's `next`");
+    let cursor = ask.params.text(&CURSOR).map(|cursor| read_cursor(&cursor).ok_or_else(invalid)).transpose()?;
+    let (after_revision, after_key) = cursor.unwrap_or_default();
+    let wanted = KeyChangesRequest {
+        prefix: key.is_none(),
+        key: key.or(prefix).unwrap_or_default(),
+        since_wall_ms: ask.params.number(&SINCE).unwrap_or(0),
+        until_wall_ms: ask.params.number(&UNTIL).unwrap_or(0),
+        limit: ask.limit() as u32,
+        after_revision,
+        after_key,
+        ..KeyChangesRequest::default()
+    };
+    let answer = key_history::list(&ask.service, &ask.frontend.members, wanted, ask.freshness()).await?;
+    ask.found(&Changes::of(answer, ask.service.header(0).revision, |cursor| ask.next_page(cursor)))
 }
 
 async fn find_all(ask: Ask) -> Answer {

@@ -3,6 +3,7 @@
 //!
 //! A search visits all candidates without copying them, and builds rows for one page only.
 
+pub mod changes;
 pub mod client;
 pub mod events;
 pub mod holds;

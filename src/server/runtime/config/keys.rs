@@ -141,6 +141,7 @@ pub const KEYS: &[Key] = &[
     key("scrub_interval_ms", "MS", "Time between two checks of this member's files for damage; 0 turns them off"),
     key("self_repair", "BOOL", "After a start on damaged files, keep them and get the leader's state; on by default"),
     key("history_bytes", "BYTES", "Maximum total size of the old versions of keys that are kept"),
+    key("key_record_bytes", "BYTES", "Maximum size of this member's lasting record of replaced and deleted keys"),
     key(
         "state_bytes_max",
         "BYTES",

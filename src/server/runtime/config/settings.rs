@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use ringfence_consensus::Member;
 use ringfence_listen::TlsFiles;
 use ringfence_raft::{DataPlace, NodeSettings, free_space::volume_bytes};
-use ringfence_service::{AuditLog, JwtSettings, quotas::Most};
+use ringfence_service::{AuditLog, JwtSettings, key_history::KEY_RECORD_BYTES, quotas::Most};
 
 use super::{
     error::ConfigError,
@@ -72,6 +72,8 @@ pub struct Settings {
     pub members: Vec<Member>,
     /// Maximum size of the history of old key versions, in bytes.
     pub history_bytes: u64,
+    /// Maximum size of this member's lasting record of keys, in bytes.
+    pub key_record_bytes: u64,
     /// Maximum memory for the state, in bytes. If `None`, the limit is derived from this member's
     /// memory.
     pub state_bytes_max: Option<u64>,
@@ -133,6 +135,7 @@ impl Settings {
             join: false,
             members: vec![founder],
             history_bytes: HISTORY_BYTES,
+            key_record_bytes: KEY_RECORD_BYTES,
             state_bytes_max: None,
             most_each: Most::default(),
             audit_log: None,
@@ -226,7 +229,9 @@ impl Settings {
         node.disk_reserve_bytes =
             reader.number("disk_reserve_bytes", 1 << 20..=1 << 40, " of bytes").unwrap_or(node.disk_reserve_bytes);
         node.self_repair = reader.flag("self_repair").unwrap_or(node.self_repair);
-        settings.fit_volume(snapshot_bytes, reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes"));
+        let history_bytes = reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes");
+        let key_record_bytes = reader.number("key_record_bytes", 1 << 20..=1 << 32, " of bytes");
+        settings.fit_volume(snapshot_bytes, history_bytes, key_record_bytes);
         settings.state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
         settings.most_each = reader.most_each();
         settings.audit_log = reader.audit_log();
@@ -241,12 +246,12 @@ impl Settings {
         settings
     }
 
-    /// Sets the two sizes that decide the disk usage. Their defaults shrink on a small volume, and
+    /// Sets the sizes that decide the disk usage. Their defaults shrink on a small volume, and
     /// the default of `snapshot_bytes` grows with the state only up to the same share.
     ///
     /// The log's file takes about seven times `snapshot_bytes`. The history is in up to three
     /// snapshots, and in files of its own. So these shares leave almost half for the keys.
-    fn fit_volume(&mut self, snapshot_bytes: Option<u64>, history_bytes: Option<u64>) {
+    fn fit_volume(&mut self, snapshot_bytes: Option<u64>, history_bytes: Option<u64>, key_record_bytes: Option<u64>) {
         let usable =
             volume_bytes(&self.node.data).map_or(u64::MAX, |all| all.saturating_sub(self.node.disk_reserve_bytes));
         let share = |parts: u64| ((usable / parts) >> 20).max(1) << 20;
@@ -254,6 +259,7 @@ impl Settings {
         self.node.snapshot_scaling.bytes = snapshot_bytes.is_none();
         self.node.snapshot_scaling.bytes_max = share(32);
         self.history_bytes = history_bytes.unwrap_or(self.history_bytes.min(share(12)));
+        self.key_record_bytes = key_record_bytes.unwrap_or(self.key_record_bytes.min(share(32)));
     }
 
     /// Checks that the values are consistent with each other.

@@ -50,6 +50,7 @@ impl Settings {
             ("scrub_interval_ms", self.node.scrub_interval.as_millis().to_string()),
             ("self_repair", self.node.self_repair.to_string()),
             ("history_bytes", self.history_bytes.to_string()),
+            ("key_record_bytes", self.key_record_bytes.to_string()),
             ("slow_request_ms", self.slow_request_ms.to_string()),
             ("traces_per_second", self.traces_per_second.to_string()),
         ]);

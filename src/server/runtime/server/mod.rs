@@ -290,6 +290,7 @@ impl Server {
         ringfence_service::trace::begin_each_second(settings.traces_per_second);
         Holding::follow(&replica, proposer.consensus());
         let (reader, history) = (Reader::new(&proposer), History::follow(&replica));
+        history.limit_keys(settings.key_record_bytes);
         let jobs = ringfence_service::Monitors::of(&settings.monitored_jobs);
         let keeper = timeline::Keeper::open(&history, settings.node.id, settings.data_dir().cloned(), &jobs);
         let forwarded = Forwarded {

@@ -97,6 +97,13 @@ impl Audit {
         trail.record(by(caller, Event { event, revision: Some(revision), what, why, ..Event::default() }));
     }
 
+    /// Records that an admin has purged the values that ended up to this revision.
+    pub fn record_purge(&self, caller: &Principal, key: &[u8], is_prefix: bool, revision: Revision) {
+        let Some(trail) = &self.0 else { return };
+        let what = Some(format!("{}{}", key.escape_ascii(), if is_prefix { "*" } else { "" }));
+        trail.record(by(caller, Event { event: "keys.purged", revision: Some(revision), what, ..Event::default() }));
+    }
+
     /// Records a membership change that was or may have been applied.
     pub fn record_admin(&self, principal: &Principal, admin: &Admin, done: &Result<AdminDone, AdminError>) {
         let unsure = matches!(done, Err(AdminError::Unknown(_)));

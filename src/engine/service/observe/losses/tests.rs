@@ -102,17 +102,20 @@ fn a_damaged_file_gives_only_the_losses_before_the_damage() {
     let place = tempfile::tempdir().unwrap();
     let first = Member::start(Some(place.path()), 7);
     let path = place.path().join(NAME);
-    let [shorter, whole] = [1000, 5000].map(|ms| {
+    for ms in [1000, 5000] {
         first.lose(ms);
         first.keeper.save(false).unwrap();
-        fs::read(&path).unwrap()
-    });
+    }
+    let whole = fs::read(&path).unwrap();
+    // The first frame has the first loss. Its length follows the file's first line and instance id.
+    let frame = whole.iter().position(|byte| *byte == b'\n').unwrap() + 1 + 8;
+    let frame_end = frame + 4 + 8 + u32::from_be_bytes(*whole[frame..].first_chunk().unwrap()) as usize;
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
         flipped[at] ^= 0x80;
         for damaged in [&whole[..at], &flipped] {
             fs::write(&path, damaged).unwrap();
-            let expected = if at < shorter.len() { vec![] } else { vec![3000] };
+            let expected = if at < frame_end { vec![] } else { vec![3000] };
             assert_eq!(ends(&losses(&[&Member::start(Some(place.path()), 7)])), expected, "byte {at}");
         }
     }

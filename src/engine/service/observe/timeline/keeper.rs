@@ -30,10 +30,12 @@ const EVERY: Duration = Duration::from_millis(500);
 const SUMMARY_ROUNDS: u64 = 10;
 /// The pause after the file couldn't be written.
 const BACK_OFF: Duration = Duration::from_secs(10);
+/// A flood of keys gets a new file only this often, or after a snapshot.
+const REWRITE_EVERY: Duration = Duration::from_secs(10);
 /// How long a stopping server waits for the file.
 const END_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Keeps one member's lock history across restarts.
+/// Keeps one member's records of locks and keys across restarts.
 pub struct Keeper {
     history: Arc<History>,
     directory: Option<PathBuf>,
@@ -61,7 +63,8 @@ impl Keeper {
             let [.., successes] = incidents.archive.shelves();
             successes.values().for_each(|success| jobs.note(&success.name, success.ended_wall_ms));
         });
-        let stored = directory.as_deref().and_then(file::read);
+        let stored =
+            directory.as_deref().and_then(|it| file::read(it, |instance, keys| history.keys.load(instance, keys)));
         history.served.lock().stored = stored.as_ref().map(|stored| (stored.instance, stored.served));
         let frames = stored.as_ref().map_or(&[][..], |stored| &stored.records[..]);
         if let Some(marks) = frames.iter().rev().find_map(|records| records.elections.as_ref()) {
@@ -97,9 +100,13 @@ impl Keeper {
             let sums_up = round.is_multiple_of(SUMMARY_ROUNDS);
             self.log(sums_up);
             if sums_up {
-                // Losses must not pile up while a save hangs.
+                // Losses and versions must not pile up while a save hangs.
                 let history = self.history.clone();
-                let _ = blocking(move || drop(history.settled())).await;
+                let _ = blocking(move || {
+                    drop(history.settled());
+                    history.keys.settle();
+                })
+                .await;
             }
         }
     }
@@ -179,30 +186,65 @@ impl Keeper {
         Ok(self.folder.get())
     }
 
-    /// Saves new incidents and marks. If `is_due`, also saves that there were none.
+    /// Saves new incidents, marks and versions. If `is_due`, also saves that there were none.
     pub(crate) fn save(&self, is_due: bool) -> io::Result<()> {
-        let instance = self.history.instance();
+        let (instance, keys) = (self.history.instance(), &self.history.keys);
+        if self.directory.is_none() {
+            keys.saved(keys.settle());
+        }
         let Some(directory) = self.folder()?.filter(|_| instance != 0) else { return Ok(()) };
         let mut slot = self.writer.lock();
-        let unsaved = self.history.settled().take_unsaved();
         let hashes = self.history.elections.names().0;
         let is_changed = std::mem::replace(&mut *self.saved_marks.lock(), hashes.clone()) != hashes;
         let marks = ElectionMarks { hashes };
-        let unsaved = unsaved.map(|unsaved| LockRecords { elections: is_changed.then(|| marks.clone()), ..unsaved });
+        let new_marks = is_changed.then(|| marks.clone());
         // After an error, the slot stays empty, and the next save writes everything.
-        let writer = match slot.take().zip(unsaved) {
-            Some((mut writer, unsaved)) if writer.can_append(instance, &unsaved) && writer.is_in(directory)? => {
-                if is_due || is_changed || file::has_incidents(&unsaved) {
-                    writer.append(&unsaved)?;
+        let appended = slot.take().map(|writer| self.append(writer, directory, new_marks, is_due)).transpose()?;
+        let writer = match appended.flatten() {
+            Some(writer) => writer,
+            None => {
+                let locks = LockRecords { elections: Some(marks), ..self.history.settled().take_all() };
+                let (versions, purges) = keys.take_all();
+                let writer = Writer::create(directory, instance, &locks, versions.frames())?;
+                if !keys.has_saved_purges() {
+                    // A power cut must not bring the former file back.
+                    directory.sync()?;
                 }
+                keys.saved(purges);
                 writer
-            }
-            _ => {
-                let all = self.history.incidents.lock().take_all();
-                Writer::create(directory, instance, &LockRecords { elections: Some(marks), ..all })?
             }
         };
         let ago = self.history.served.lock().ago(instance).unwrap_or_default();
         slot.insert(writer).set_served(SystemTime::now() - ago)
+    }
+
+    /// Returns `None` if the file must be written anew.
+    fn append(
+        &self,
+        mut writer: Writer,
+        directory: &Folder,
+        new_marks: Option<ElectionMarks>,
+        is_due: bool,
+    ) -> io::Result<Option<Writer>> {
+        let keys = &self.history.keys;
+        let locks = self.history.settled().take_unsaved().map(|new| LockRecords { elections: new_marks, ..new });
+        let Some(locks) = locks.filter(|locks| writer.can_append(self.history.instance(), locks)) else {
+            return Ok(None);
+        };
+        let versions = keys.take_unsaved(writer.key_bytes);
+        let may_wait = !is_due && keys.has_saved_purges() && writer.created.elapsed() < REWRITE_EVERY;
+        if !writer.is_in(directory)? || (versions.is_none() && !may_wait) {
+            return Ok(None);
+        }
+        if let Some(versions) = versions.filter(|new| is_due || !new.versions.is_empty() || !new.holes.is_empty()) {
+            writer.append_keys(versions.frames())?;
+        }
+        if is_due || locks.elections.is_some() || file::has_incidents(&locks) {
+            writer.append(&locks)?;
+        }
+        if is_due {
+            writer.sync_keys()?;
+        }
+        Ok(Some(writer))
     }
 }

@@ -2,7 +2,7 @@
 //! only for display.
 //!
 //! - `holds` and `chunk` record the lock claims that have ended.
-//! - `incidents` moves the lost ones into the archive, which `keeper` saves.
+//! - `incidents` moves the lost ones into the archive, which `keeper` saves with past keys.
 //! - `outages` finds outages, from the members' `service_times`.
 //! - `elections` tracks which names clients use as elections.
 //! - `load` and `waiters` keep samples of the cluster's load.

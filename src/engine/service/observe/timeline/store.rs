@@ -26,9 +26,12 @@ use super::{
     service_times::ServiceTimes,
 };
 use crate::{
-    observe::losses::{
-        record::{self, Periods},
-        search::Search,
+    observe::{
+        losses::{
+            record::{self, Periods},
+            search::Search,
+        },
+        versions::record::KeyRecord,
     },
     proposer::wall_ms,
 };
@@ -44,6 +47,7 @@ pub struct History {
     pub(crate) started_wall_ms: u64,
     pub(crate) holds: Arc<Holds>,
     pub(super) nodes: Arc<Holds>,
+    pub(crate) keys: Arc<KeyRecord>,
     pub(super) replica: Weak<Replica>,
     /// Lock it only on a blocking thread: a search or a save holds it for milliseconds.
     pub(super) incidents: Mutex<Incidents>,
@@ -68,12 +72,19 @@ impl History {
         let history = Self {
             started_wall_ms: wall_ms(),
             nodes: Arc::new(Holds::of_nodes()),
+            keys: Arc::new(KeyRecord::of(Arc::downgrade(replica))),
             replica: Arc::downgrade(replica),
             ..Self::default()
         };
         replica.observe(history.holds.clone());
         replica.observe(history.nodes.clone());
+        replica.observe(history.keys.clone());
         Arc::new(history)
+    }
+
+    /// Sets the size of the record of keys. Call it before the record's file is opened.
+    pub fn limit_keys(&self, bytes_max: u64) {
+        self.keys.set_bytes_max(bytes_max as usize);
     }
 
     /// Brings the incidents up to date with the applied log, and locks them.
@@ -89,6 +100,9 @@ impl History {
 
     /// Searches this member's records. Call it on a blocking thread.
     pub(crate) fn find(&self, search: &HoldSearch) -> LockRecords {
+        if let Some(search) = &search.keys {
+            return LockRecords { keys: Some(self.keys.find(search)), ..LockRecords::default() };
+        }
         let Some(search) = Search::of(search) else { return LockRecords::default() };
         let mut found = self.settled().archive.find(&search);
         // Memory also has the losses of an overflow.
@@ -160,6 +174,9 @@ impl History {
         if own.elections_digest != theirs.elections_digest {
             own.elections = self.elections.confirmed();
         }
+        if own.purges_digest != theirs.purges_digest {
+            own.purges = self.keys.purges();
+        }
         own
     }
 
@@ -183,6 +200,8 @@ impl History {
             syncs: buckets(&LOG_SYNC),
             disk_total_bytes: self.disk_total_bytes.load(Ordering::Relaxed),
             takeovers,
+            purges: Vec::new(),
+            purges_digest: self.keys.purges_digest(),
             elections: Vec::new(),
             elections_digest: self.elections.confirmed().iter().fold(0, |digest, hash| digest ^ hash),
         }
@@ -191,6 +210,7 @@ impl History {
     pub(super) fn learn(&self, from: u64, report: &Report) {
         report.outages.iter().for_each(|outage| self.add_outage(*outage));
         self.elections.learn(&report.elections);
+        self.keys.learn(&report.purges);
         let mut roster = self.roster.lock();
         report.takeovers.iter().for_each(|takeover| roster.took_over(*takeover));
         if report.stopping {
