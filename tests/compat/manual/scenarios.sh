@@ -52,6 +52,32 @@ who-changed-a-key() {
     } >authors
     grep -E '  [a-z]+ from 127\.[0-9.]+ +\(deleted\)$' authors
     grep -E '  [a-z]+ from 127\.[0-9.]+ +40$' authors
+    grep -E '  app/rate +1 .* 40$' authors
+}
+
+setting-keys-back() {
+    ringfence kv put app/config/colour blue
+    before=$(ringfence --json kv put app/config/rate 40 | jq .revision)
+    follow backups
+    for source in record backup; do
+        ringfence kv delete app/config/colour
+        ringfence kv put app/config/rate 4000
+        ringfence kv compact "$(ringfence --json kv put app/config/oops 1 | jq .revision)"
+        if [[ $source == record ]]; then
+            follow setting-keys-back 1
+        else
+            follow setting-keys-back 2
+        fi
+        [[ $(ringfence --json kv list app/config/ | jq -r .value | paste -sd,) == blue,40 ]]
+    done
+}
+
+a-secret-has-leaked() {
+    ringfence kv put app/password hunter2
+    follow a-secret-has-leaked
+    ringfence kv history app/password >changes
+    grep -F '(not kept)' changes
+    [[ $(<changes) != *hunter2* ]]
 }
 
 a-member-lost-its-disk() {

@@ -15,6 +15,8 @@ COMMANDS = (
     "kv get secret",
     "kv list",
     "kv history secret",
+    "kv restore secret --revision 1 --dry-run",
+    "kv purge secret",
     "watch secret",
     "kv put secret other",
     "kv delete secret",

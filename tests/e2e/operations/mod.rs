@@ -33,5 +33,6 @@ mod tls;
 mod tls_renewed;
 mod token_links;
 pub mod traces;
+mod undo;
 mod user_changes;
 mod versions;

@@ -139,6 +139,15 @@ impl Output {
         }
     }
 
+    /// Like [`Output::warn`], for a warning that programs need too. With `--json`, prints `details`
+    /// on standard error, with the message as the field `warning`.
+    pub fn warn_with(self, message: &str, details: Object) {
+        match self.json {
+            true => stderr::write(self.escaped(&details.field("warning", message).to_line())),
+            false => self.warn(message),
+        }
+    }
+
     /// Like [`Output::progress`], but overwrites the same line each time. An empty message clears
     /// the line.
     pub fn progress_line(self, message: &str) {

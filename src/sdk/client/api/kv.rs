@@ -224,9 +224,47 @@ impl Kv {
     /// # Errors
     /// As [`Kv::get`].
     pub async fn history(&self, key: impl AsRef<[u8]>, limit: u32) -> Result<History> {
+        Ok(history(self.history_as_sent(key.as_ref(), limit).await?))
+    }
+
+    /// Returns one page of `ringfence kv history`, as the protocol's message.
+    ///
+    /// # Errors
+    /// As [`Kv::get`].
+    #[doc(hidden)]
+    pub async fn changes_as_sent(&self, request: v1::KeyChangesRequest) -> Result<v1::KeyChangesResponse> {
+        let (consistency, min_revision) = self.client.consistency();
+        let request = v1::KeyChangesRequest { consistency, min_revision, ..request };
+        Ok(self.client.call(self.client.read("history"), request).await?.body)
+    }
+
+    /// Returns the versions since the last compaction, as the protocol's message.
+    ///
+    /// # Errors
+    /// As [`Kv::get`].
+    #[doc(hidden)]
+    pub async fn history_as_sent(&self, key: &[u8], limit: u32) -> Result<v1::HistoryResponse> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::HistoryRequest { key: copy(key), limit, consistency, min_revision };
-        Ok(history(self.client.call(self.client.read("history"), request).await?.body))
+        Ok(self.client.call(self.client.read("history"), request).await?.body)
+    }
+
+    /// Returns one page of the plan of `ringfence kv restore`, as the protocol's message.
+    ///
+    /// # Errors
+    /// As [`Kv::get`].
+    #[doc(hidden)]
+    pub async fn diff_as_sent(&self, request: v1::KeyDiffRequest) -> Result<v1::KeyDiffResponse> {
+        Ok(self.client.call(self.client.read("compare keys"), request).await?.body)
+    }
+
+    /// Makes the call of `ringfence kv purge`, with the protocol's messages.
+    ///
+    /// # Errors
+    /// Refusals.
+    #[doc(hidden)]
+    pub async fn purge_as_sent(&self, request: v1::KeyPurgeRequest) -> Result<v1::KeyPurgeResponse> {
+        Ok(self.client.call(self.client.write("purge", Safety::Idempotent), request).await?.body)
     }
 
     /// Makes a write, with a number if it can get one. `request` builds it with that number, and

@@ -5,8 +5,9 @@ use std::future::Future;
 use futures::stream::BoxStream;
 use ringfence_proto::v1::{
     self, access_client::AccessClient, cluster_client::ClusterClient, election_client::ElectionClient,
-    kv_client::KvClient, lock_client::LockClient, lock_history_client::LockHistoryClient, pipelined_answer::Answer,
-    pipelined_call::Call, quota_client::QuotaClient, session_client::SessionClient,
+    key_history_client::KeyHistoryClient, kv_client::KvClient, lock_client::LockClient,
+    lock_history_client::LockHistoryClient, pipelined_answer::Answer, pipelined_call::Call, quota_client::QuotaClient,
+    session_client::SessionClient,
 };
 use tonic::{Request, Response, Status};
 
@@ -97,6 +98,9 @@ unary! {
     KvClient.import_nodes(ImportNodesRequest) -> ImportNodesResponse;
     KvClient.set_node_acl(SetNodeAclRequest) -> SetNodeAclResponse;
     KvClient.history(HistoryRequest) -> HistoryResponse;
+    KeyHistoryClient.list(KeyChangesRequest) -> KeyChangesResponse;
+    KeyHistoryClient.diff(KeyDiffRequest) -> KeyDiffResponse;
+    KeyHistoryClient.purge(KeyPurgeRequest) -> KeyPurgeResponse;
     SessionClient.open(SessionOpenRequest) -> SessionOpenResponse [OpenSession -> OpenSession];
     SessionClient.renew_once(SessionRenewRequest) -> SessionRenewResponse [RenewOnce -> RenewOnce];
     SessionClient.close(SessionCloseRequest) -> SessionCloseResponse [CloseSession -> CloseSession];

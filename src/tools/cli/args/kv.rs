@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use ringfence_client::SortBy;
 
@@ -64,12 +64,40 @@ last key backwards. That also happens by itself if more than 127 claims are amon
   ringfence kv delete jobs/ --prefix --in-parts    any number of keys
   ringfence kv delete zk/queue/ --prefix           all nodes below /queue")]
     Delete(DeleteArgs),
-    /// Show who changed or deleted a key, newest version first, back to the last compaction.
+    /// Show who changed or deleted keys, newest change first.
     #[command(after_help = "\
 Examples:
   ringfence kv history config/rate
-  ringfence kv history config/rate --limit 1")]
+  ringfence kv history config/rate --limit 1
+  ringfence kv history config/ --prefix --since 12h
+  ringfence kv history config/ --prefix --since 03:00 --until 03:30
+
+Beyond the last compaction, the members keep a lasting record. It lacks claims, keys with a session or an expiry,
+and the short-lived versions of busy keys, whose VERSION then skips numbers. A warning names any other gap.")]
     History(HistoryArgs),
+    /// Set the keys of a prefix back to a time, a revision or a backup.
+    #[command(after_help = "\
+Examples:
+  ringfence kv restore config/ --time 03:00                show the changes, and ask before writing
+  ringfence kv restore config/ --revision 4711 --dry-run   only show them
+  ringfence kv restore config/ --backup nightly.backup --yes
+
+Keys get their earlier values, and keys that were created since are deleted. Claims, keys with a session or an
+expiry, and the records of `once` are listed and left alone.
+
+If a version is missing, the command names the key, and writes nothing (exit code 1). If a key changes after it
+was shown, the command stops before that key (exit code 3). Up to 128 keys are written in one revision.")]
+    Restore(RestoreArgs),
+    /// Erase the earlier values of keys, such as a leaked secret, from the history and the record.
+    #[command(after_help = "\
+Examples:
+  ringfence kv purge config/password
+  ringfence kv purge secrets/ --prefix
+
+Overwrite or delete the key first, because its current value stays. So do the names, times and authors of its
+changes. The history of all keys is compacted as far as it has the values, which ends watches that lag further.
+Members that are away purge when they return. It needs an admin while roles are on.")]
+    Purge(PurgeArgs),
     /// Run a transaction: apply --then if all comparisons hold, and otherwise --else.
     #[command(after_help = TXN_HELP)]
     Txn(TxnArgs),
@@ -255,13 +283,65 @@ pub struct DeleteArgs {
 /// The arguments of `kv history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
-    /// The key.
+    /// The key; with --prefix, the prefix.
     pub key: OsString,
-    /// Maximum number of versions, 1 to 1000.
-    #[arg(long, value_name = "N", default_value_t = 1000, allow_negative_numbers = true, value_parser = number::<u32>(1..=1000))]
-    pub limit: u32,
+    /// Show all keys that begin with KEY, except the claims of locks.
+    #[arg(long)]
+    pub prefix: bool,
+    /// Leave out earlier changes: an age such as 2h, or a time in UTC such as 03:00 or
+    /// 2026-03-01T03:00.
+    #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
+    pub since: Option<u64>,
+    /// Leave out later changes.
+    #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
+    pub until: Option<u64>,
+    /// Maximum number of changes. By default 1000 of a key, and all of a prefix.
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number::<u32>(1..=1_000_000_000))]
+    pub limit: Option<u32>,
     #[command(flatten)]
     pub read: ReadArgs,
+    /// KEY is base64.
+    #[arg(long)]
+    pub base64: bool,
+}
+
+/// The arguments of `kv restore`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("moment").required(true))]
+pub struct RestoreArgs {
+    /// The keys' prefix.
+    pub prefix: OsString,
+    /// Go back to this time: an age such as 2h, or a time in UTC such as 03:00 or 2026-03-01T03:00.
+    #[arg(long, group = "moment", value_name = "TIME", value_parser = crate::moment::parse)]
+    pub time: Option<u64>,
+    /// Go back to the state after this revision.
+    #[arg(long, group = "moment", value_name = "REV", allow_negative_numbers = true, value_parser = number::<u64>(1..=u64::MAX))]
+    pub revision: Option<u64>,
+    /// Go back to the state in this file of `ringfence backup`.
+    #[arg(long, group = "moment", value_name = "FILE", value_parser = file("--backup"))]
+    pub backup: Option<PathBuf>,
+    /// Only show what would change.
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Write without asking. Otherwise the answer is read from standard input.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Restore the other keys if some lack a version, or change meanwhile. The command still fails.
+    #[arg(long)]
+    pub partial: bool,
+    /// PREFIX is base64.
+    #[arg(long)]
+    pub base64: bool,
+}
+
+/// The arguments of `kv purge`.
+#[derive(Debug, Args)]
+pub struct PurgeArgs {
+    /// The key; with --prefix, the prefix.
+    pub key: OsString,
+    /// Purge all keys that begin with KEY.
+    #[arg(long)]
+    pub prefix: bool,
     /// KEY is base64.
     #[arg(long)]
     pub base64: bool,

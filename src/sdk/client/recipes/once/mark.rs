@@ -23,6 +23,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringfence_proto::claims::ONCE_SUFFIX;
 use tokio::time::sleep;
 
 use super::period::{Period, Schedule};
@@ -36,7 +37,6 @@ use crate::{
     session::{Client, Session, SessionOptions},
 };
 
-const MARK_SUFFIX: &[u8] = b"~once";
 /// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
@@ -155,7 +155,7 @@ impl Once {
 
     /// The key that records the run's state. If you delete this key, the run can be repeated.
     pub fn mark(&self) -> Bytes {
-        [&self.name, MARK_SUFFIX].concat().into()
+        [&self.name, ONCE_SUFFIX].concat().into()
     }
 
     /// Returns the run's result if it has succeeded.

@@ -143,7 +143,8 @@ fn inspect(file: &Path) -> Result<BackupSummary, Failure> {
     read().map_err(|error| unreadable(file, &error))
 }
 
-fn unreadable(file: &Path, error: &io::Error) -> Failure {
+/// The failure for a backup file that can't be read.
+pub fn unreadable(file: &Path, error: &io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(file, &error.to_string()),
         io::ErrorKind::Unsupported => {

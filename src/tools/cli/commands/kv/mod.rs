@@ -1,10 +1,11 @@
 //! `ringfence kv` and its subcommands `put`, `get`, `delete`, `txn`, `compact` and `advance`.
-//! `kv list` and `kv history` have files of their own.
+//! `kv list`, `kv history` and `kv restore` have files of their own.
 
 mod common;
 mod history;
 mod holds;
 pub mod list;
+mod restore;
 mod sweep;
 pub mod txn_json;
 pub mod txn_syntax;
@@ -36,6 +37,8 @@ pub async fn run(context: &Context, command: KvCommand) -> Done {
         KvCommand::List(args) => list::run(context, args).await,
         KvCommand::Delete(args) => delete(context, args).await,
         KvCommand::History(args) => history::run(context, args).await,
+        KvCommand::Restore(args) => restore::run(context, args).await,
+        KvCommand::Purge(args) => history::purge(context, args).await,
         KvCommand::Txn(args) => txn(context, args).await,
         KvCommand::Compact { revision } => {
             let newest = context.client.kv().compact(revision).await?;
