@@ -105,6 +105,8 @@ export async function anEmptyListSpeaksOnlyOfWhatTheRoleSees() {
     ["", "No lock that you may see has a queue"],
     ["sessions", "No session that you may see is open"],
     ["keys?prefix=jobs/", "There is no key here that you may see"],
+    ["changes?prefix=jobs/", "You may not read these keys"],
+    ["changes", "You may read only some of these keys"],
   ]) {
     await visit(`${member.base}/#/${fragment}`);
     await sees(text);

@@ -36,6 +36,11 @@ import {
   typedTextOutlivesTheLogin,
 } from "./logins.js";
 import { oneMember } from "./members.js";
+import {
+  aChangeLeadsToItsVersionBehindManyNewerOnes,
+  aKeysVersionsOutlastACompaction,
+  theChangesOfAPrefixAreFoundByTime,
+} from "./record.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
@@ -90,6 +95,9 @@ const TESTS = [
   theFinderLeadsToALostLockAndADeletedKey,
   theHistoryMatchesLikeTheListOfLocks,
   anExactNameComesFirst,
+  aKeysVersionsOutlastACompaction,
+  theChangesOfAPrefixAreFoundByTime,
+  aChangeLeadsToItsVersionBehindManyNewerOnes,
   aDurationKeepsItsSecondUnit,
   aFrozenHolderIsNotCalledAlive,
   aNarrowRoleSeesItsPart,

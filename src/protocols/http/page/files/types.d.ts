@@ -78,13 +78,17 @@ type Author = {
   machine_token: boolean;
 };
 type Key = KeyFacts & {
+  create_revision: number;
   value?: string;
   value_base64?: string;
   session: string | null;
   deleted?: boolean;
   author?: Author | null;
+  value_lost?: boolean;
 };
-type KeyHistory = { versions: Key[]; more: boolean; revision: number };
+type Changes = { changes: Key[]; next: string | null; gaps: Period[]; partial: boolean; silent_members: number[] };
+/** The page adds `record` if it has asked for versions from before the last compaction. */
+type KeyHistory = { versions: Key[]; more: boolean; revision: number; record?: Changes };
 type Folder = { prefix?: string; prefix_base64?: string; keys: number; more: boolean; modified_wall_ms: number | null };
 type KeyList = { folders: Folder[]; keys: KeyRow[]; next: string | null; revision: number };
 type Matches = {

@@ -3,7 +3,7 @@
 import { shown, size } from "./format.js";
 import { origins } from "./lines.js";
 
-/** @typedef {Pick<Key, "value" | "value_base64" | "deleted">} Content */
+/** @typedef {Pick<Key, "value" | "value_base64" | "deleted" | "value_lost">} Content */
 /** @typedef {{text: string, kind: "same" | "added" | "removed"}} Line */
 
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^"{}[\],:]+|"/g;
@@ -85,6 +85,7 @@ export function compare(key, before) {
  */
 export function change(key, before) {
   if (key.deleted) return "deleted";
+  if (key.value_lost) return "its value isn't on record";
   if (key.value === undefined) return `binary, ${size(atob(key.value_base64 ?? "").length)}`;
   if (!before || before.deleted) return shown(key.value.slice(0, SUMMARY_MAX).replace(/\s+/g, " ")) || "empty";
   if (key.value === before.value) return "the same value";

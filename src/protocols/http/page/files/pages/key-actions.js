@@ -8,7 +8,7 @@ import { keyCommand, replaceCommand } from "./key-commands.js";
 import { expiryNote, revivalNote, sessionChange, unknownExpiryNote } from "./key-lifetime.js";
 import { write } from "./key-writes.js";
 
-const KEY_RETURNS = "You can restore the value only until the next compaction.";
+const KEY_RETURNS = "You can restore the value while the members have it on record.";
 const NODE_RETURNS = "Only a ZooKeeper client can create the node again.";
 
 /** @param {Key} old @param {Key} newest @returns {Action} */

@@ -11,12 +11,13 @@ import { ago, authorInWords, beside, empty, link } from "../ui/text.js";
 import { versionSummary, versionValue } from "../ui/value.js";
 import { remove, restore } from "./key-actions.js";
 import { edit } from "./key-editor.js";
+import { omissions } from "./key-record.js";
 
 /**
  * @param {KeyHistory} history @param {Place} place
  * @param {boolean} hasChildren The key is a node with children, which can't be deleted.
  */
-export function keyPanel({ versions, more }, place, hasChildren) {
+export function keyPanel({ versions, more, record }, place, hasChildren) {
   const name = decode(place.name);
   const title = shown(name.split("/").at(-1) || name);
   const { revision } = place.params;
@@ -26,7 +27,7 @@ export function keyPanel({ versions, more }, place, hasChildren) {
   if (!newest)
     return html`<section class="key">
       <h2>${title}</h2>
-      ${empty("There is no such key.")}
+      ${empty("There is no such key.")} ${record && omissions(record)}
     </section>`;
   const isClaim = versions.some((key) => key.claim);
   const isWritable = mayWrite(name) && !isClaim;
@@ -41,22 +42,42 @@ export function keyPanel({ versions, more }, place, hasChildren) {
       </h2>
       ${!at && !newest.deleted ? tools : ""}
     </div>
-    ${chosen ? "" : unlisted(revision ?? "", more)} ${!chosen || chosen.deleted ? "" : value(chosen, versions[at + 1])}
+    ${chosen ? "" : unlisted(revision ?? "", more)}
+    ${!chosen || chosen.deleted ? "" : value(chosen, predecessor(versions, at))}
     ${isNode(name) ? html`<p><small>Only ZooKeeper's clients can write this node.</small></p>` : ""}
     <h3>Versions</h3>
     ${versionList(versions, chosen, isWritable ? newest : undefined, place)}
-    ${more ? html`<small>Older versions: <code>ringfence kv history</code></small>` : ""}
+    ${more ? link(`#/changes?key=${place.name}`, "All versions") : ""}
+    ${record && !more && !isWhole(versions) ? omissions(record) : ""}
   </section>`;
 }
 
+/**
+ * The version that the one at `index` replaced. The record may lack it, or its value.
+ * @param {Key[]} versions @param {number} index
+ */
+function predecessor(versions, index) {
+  const [key, before] = versions.slice(index, index + 2);
+  const isAdjacent = before && key?.version === before.version + 1 && key.create_revision === before.create_revision;
+  return isAdjacent && !before.value_lost ? before : undefined;
+}
+
+/**
+ * Whether the list has every write since the key was last created.
+ * @param {Key[]} versions
+ */
+const isWhole = ([newest, ...older]) =>
+  newest && !newest.deleted && (newest.version === 1 || older[newest.version - 2]?.version === 1);
+
 /** @param {string} revision @param {boolean} hasOlder */
 function unlisted(revision, hasOlder) {
-  const why = hasOlder ? "Only the newest versions are listed." : "A compaction may have removed it.";
+  const why = hasOlder ? "Only the newest versions are listed." : "No member has it on record.";
   return empty(`The version of revision ${shown(revision)} isn't here. ${why}`);
 }
 
 /** @param {Key} key @param {Key} [before] */
 function value(key, before) {
+  if (key.value_lost) return empty("This version's value was purged, or isn't on record.");
   const text = key.value ?? key.value_base64 ?? "";
   return html`${versionValue(key, before)}
     <div class="row">
@@ -77,12 +98,12 @@ function versionList(versions, chosen, replaceable, place) {
     const encoded = { ...place.encoded, revision: index ? String(key.mod_revision) : "" };
     return html`<a href=${href({ ...place, encoded })}
         ><span class="dot ${index ? "open" : "now"}"></span> <strong>${key.deleted ? "" : number(key.version)}</strong>
-        <span class="quiet">${versionSummary(key, versions[index + 1])}</span></a
+        <span class="quiet">${versionSummary(key, predecessor(versions, index))}</span></a
       >${key.author && html`<p><small>${authorInWords(key.author)}</small></p>`}`;
   };
   /** @param {Key} key */
   const written = (key) => [
-    replaceable && key !== replaceable && !key.deleted
+    replaceable && key !== replaceable && !key.deleted && !key.value_lost
       ? actionButton("Restore…", () => restore(key, replaceable), "link restore")
       : "",
     html`<span>${ago(key.modified_wall_ms)}</span>`,

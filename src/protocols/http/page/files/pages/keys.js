@@ -12,11 +12,11 @@ import { icon } from "../ui/icons.js";
 import { table } from "../ui/table.js";
 import { ago, beside, heading, link, pulse } from "../ui/text.js";
 import { create } from "./key-editor.js";
+import { loadVersions } from "./key-record.js";
 import { keyPanel } from "./key.js";
 
 /** @typedef {[KeyList, KeyHistory | undefined, KeyList | undefined]} Data */
 
-const VERSIONS = 20;
 /** A change keeps its mark for this long. */
 const MARK_MS = 10_000;
 
@@ -41,7 +41,7 @@ export function load(place) {
   const prefix = prefixOf(place) && `&prefix=${prefixOf(place)}`;
   return Promise.all([
     read(`/v1/browse/keys?limit=${LIMIT}${prefix}${after}`, { claims: params.claims }),
-    name ? read(`/v1/kv/${name}?stale&history`, { limit: VERSIONS }) : undefined,
+    name ? loadVersions(place) : undefined,
     isNode(decode(name)) ? read(`/v1/browse/keys?limit=1&prefix=${name}%2F`) : undefined,
   ]);
 }
@@ -87,6 +87,7 @@ function head({ folders, keys, next }, place) {
   };
   return heading(names.at(-1), {
     crumbs: folder && crumbs,
+    detail: link(href({ part: "changes", name: "", encoded: { prefix: folder } }), "Changes and their authors"),
     count: `${counted(folders.length, "folder")}, ${counted(keys.length, "key")}${next || place.params.after ? " on this page" : ""}`,
     tools: [
       html`<button @click=${toggle}>${isWatching ? [pulse, "Watching"] : "Paused"}</button>`,
@@ -109,7 +110,9 @@ export const expiry = ({ remaining_ms }) =>
 function entries({ folders, keys }, place) {
   const start = decode(folderOf(prefixOf(place))).length;
   // A search with a slash lists another folder, which the key's own name then selects.
-  const encoded = place.params.q?.includes("/") ? { claims: place.encoded.claims } : { ...place.encoded, revision: "" };
+  const encoded = place.params.q?.includes("/")
+    ? { claims: place.encoded.claims }
+    : { ...place.encoded, revision: "", until: "" };
   const rows = [
     ...folders.map((folder) => {
       const id = encode(folder.prefix, folder.prefix_base64);

@@ -9,9 +9,10 @@ import { expiry, preview } from "../pages/keys.js";
 import { closeDialogs, openDialog } from "../ui/dialog.js";
 import { TYPING_MS } from "../ui/filters.js";
 import { icon } from "../ui/icons.js";
-import { beside, marked, path, whereabouts } from "../ui/text.js";
+import { beside, link, marked, path, whereabouts } from "../ui/text.js";
 
 /** @typedef {{group: string, name: string, href: string, text: unknown, aside: string}} Result */
+/** @typedef {{results: Result[], message: string, missing?: string}} Found */
 
 /** @type {Record<string, Parameters<typeof icon>[0]>} */
 const ICONS = {
@@ -81,12 +82,16 @@ function exactFirst(results, q) {
   return results.toSorted((one, other) => rank(one) - rank(other));
 }
 
-/** @param {string} q @returns {Promise<{results: Result[], message: string}>} */
+/** @param {string} q @returns {Promise<Found>} */
 async function search(q) {
   if (!q.trim()) return { results: [], message: INVITATION };
   try {
     const results = exactFirst(toResults(await read("/v1/search", { q }), q), q);
-    return { results, message: results.length ? counted(results.length, "result") : "Nothing matches." };
+    return {
+      results,
+      message: results.length ? counted(results.length, "result") : "Nothing matches.",
+      missing: results.length ? "" : q.trim(),
+    };
   } catch (error) {
     return { results: [], message: error instanceof Refused ? error.message : "The member doesn't answer." };
   }
@@ -116,8 +121,18 @@ const groups = (results, chosen) =>
     </div>`;
   });
 
+/**
+ * The finder asks only this member, and knows deleted keys only until a compaction.
+ * @param {string} [q]
+ */
+const further = (q) =>
+  q &&
+  html` Look in ${link(`#/history?q=${encodeURIComponent(q)}`, "the history of locks")}, or in
+  ${link(`#/changes?prefix=${encodeURIComponent(q)}`, "the changes of keys that begin so")}.`;
+
 export function openFinder() {
-  let found = { results: /** @type {Result[]} */ ([]), message: INVITATION };
+  /** @type {Found} */
+  let found = { results: [], message: INVITATION };
   let chosen = 0;
   let searching = Promise.resolve();
   /** @param {HTMLInputElement} field */
@@ -162,6 +177,6 @@ export function openFinder() {
         /><kbd>esc</kbd>
       </div>
       <div id="results" role="listbox" aria-label="Results" ?hidden=${!any}>${groups(found.results, chosen)}</div>
-      <p class=${any ? "unseen" : "empty"} role="status">${found.message}</p>`;
+      <p class=${any ? "unseen" : "empty"} role="status">${found.message}${further(found.missing)}</p>`;
   const dialog = openDialog("Search", view, "find");
 }

@@ -22,7 +22,12 @@ const PARTS = /** @type {const} */ ([
 ]);
 
 const clusterName = () => state.overview?.cluster_name;
-const currentPart = () => PARTS.find(([part]) => part === here().part.replace("history", "locks")) ?? PARTS[0];
+/** The pages that have no entry of their own in the navigation. */
+const PARENTS = new Map([
+  ["history", "locks"],
+  ["changes", "keys"],
+]);
+const currentPart = () => PARTS.find(([part]) => part === (PARENTS.get(here().part) ?? here().part)) ?? PARTS[0];
 
 /** @param {unknown} badge */
 function navigation(badge) {

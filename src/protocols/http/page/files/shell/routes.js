@@ -3,6 +3,7 @@
 import { isApart } from "../core/verdict.js";
 import * as apart from "../pages/apart.js";
 import * as callers from "../pages/callers.js";
+import * as changes from "../pages/changes.js";
 import * as cluster from "../pages/cluster.js";
 import * as events from "../pages/events.js";
 import * as history from "../pages/history.js";
@@ -22,6 +23,7 @@ export function pageAt({ part, name }, overview) {
     locks: name ? lock : locks,
     sessions: name ? session : sessions,
     keys,
+    changes,
     runs,
     callers,
     cluster,

@@ -91,7 +91,7 @@ function remembered(compute) {
   const results = new Map();
   /** @param {Key} key @param {Key} [before] */
   return (key, before) => {
-    const id = [keyId(key), key.mod_revision, key.modified_wall_ms, before?.mod_revision].join();
+    const id = [keyId(key), key.mod_revision, key.modified_wall_ms, key.value_lost, before?.mod_revision].join();
     if (results.size > REMEMBERED_MAX) results.clear();
     if (!results.has(id)) results.set(id, compute(key, before));
     return results.get(id);
