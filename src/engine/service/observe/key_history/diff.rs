@@ -266,26 +266,32 @@ impl<'a> Sources<'a> {
             Moment::Revision(revision) => create_revision <= revision,
             Moment::WallMs(_) => number > 1 && create_revision <= when.revision,
         };
-        Ok(if may_have_existed || self.is_in_doubt(key) { Earlier::Unknown } else { Earlier::Absent })
+        // Redis' `SET` creates its key anew, so a later creation proves nothing.
+        let may_be_recreated = may_expire(key) && (recorded.is_some() || self.state.key_ref(key).is_some());
+        Ok(if may_have_existed || may_be_recreated || self.is_in_doubt(key) {
+            Earlier::Unknown
+        } else {
+            Earlier::Absent
+        })
     }
 
-    /// Judges a version that only the history has. If its key was deleted, and the records lack
-    /// that deletion for no other reason, the key had an expiry time.
+    /// Judges a version in the history, which doesn't say whether it had an expiry time. One that
+    /// the records have had none. They have every deletion of a key without one.
     fn of_history(&self, version: KeyVersion, deletion: Option<VersionRef<'_>>) -> Earlier {
         if let Some(kind) = kind_of(&version) {
             return Earlier::Kind(kind);
         }
-        let Some(deletion) = deletion.filter(|_| may_expire(&version.key)) else {
+        let key = &version.key[..];
+        let lives = || self.recorded.get(key).into_iter().flatten().map(|past| past.life);
+        let is_current = || self.state.key_ref(key).is_some_and(|now| now.mod_revision == version.mod_revision);
+        if !may_expire(key) || is_current() || lives().any(|life| life.from.revision == version.mod_revision) {
             return Earlier::Value(version.value);
-        };
-        let mut recorded = self.recorded.get(&version.key[..]).into_iter().flatten();
-        if recorded.any(|past| past.life.to.revision == deletion.revision()) {
-            Earlier::Value(version.value)
-        } else if deletion.author() != Some(&Author::KeyExpiry) && self.is_in_doubt(&version.key) {
-            Earlier::Unknown
-        } else {
-            Earlier::Kind("expiry")
         }
+        let had_expiry = |deletion: VersionRef<'_>| {
+            let is_recorded = lives().any(|life| life.to.revision == deletion.revision());
+            !is_recorded && (deletion.author() == Some(&Author::KeyExpiry) || !self.is_in_doubt(key))
+        };
+        if deletion.is_some_and(had_expiry) { Earlier::Kind("expiry") } else { Earlier::Unknown }
     }
 
     fn is_in_doubt(&self, key: &[u8]) -> bool {

@@ -239,6 +239,25 @@ fn keys_with_a_session_or_an_expiry_are_neither_recorded_nor_offered() {
 }
 
 #[test]
+fn a_redis_key_whose_version_isnt_recorded_is_neither_deleted_nor_made_permanent() {
+    let member = Member::start(None, 1 << 20);
+    let set = |ms, key: &'static str, end| {
+        member.apply(ms, "", txn([Op::Put(Put { anew: true, end, ..Put::new(key, "old") })]))
+    };
+    for ms in 2..40 {
+        set(ms, "redis/0/hot", PutEnd::Never);
+    }
+    let before = Moment::Revision(set(40, "redis/0/timed", PutEnd::AfterMs(60_000)));
+    for key in ["redis/0/hot", "redis/0/timed"] {
+        member.apply(41, "", txn([Op::Put(Put { anew: true, ..Put::new(key, "new") })]));
+    }
+    let expected = ["redis/0/hot=unknown", "redis/0/timed=unknown"];
+    assert_eq!(in_words(&diff(&[&member], "redis/", before)), expected);
+    member.compact(42);
+    assert_eq!(in_words(&diff(&[&member], "redis/", before)), expected);
+}
+
+#[test]
 fn a_snapshot_gives_its_history_and_another_member_fills_the_gap_before_it() {
     let member = Member::start(None, 1 << 20);
     let first = member.put(10, "", "a", "1");
