@@ -219,6 +219,16 @@ async fn a_restore_lists_the_keys_that_it_leaves_and_fails_for_a_node() {
     cli.text(&["kv", "restore", "redis/", "--revision", &before, "--yes"]).await;
     assert_eq!(redis.ask("HGET hash field").await, redis.ask("GET timed").await);
     cli.fails(3, &words("kv get redis/0/lock")).await;
+
+    redis.ask("SET late 1").await;
+    let mut command = cli.command(&["--json", "kv", "restore", "redis/0/late", "--revision", &before]);
+    let mut restore = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut plan = printed(&mut restore);
+    assert_eq!(next(&mut plan).await["action"], "delete");
+    assert_eq!(redis.ask("EXPIRE late 3600").await, ":1");
+    restore.stdin.take().unwrap().write_all(b"yes\n").await.unwrap();
+    assert_eq!(json_error(&within("the restore", restore.wait_with_output()).await.unwrap())["error"], "KEYS_CHANGED");
+    assert_eq!(redis.ask("EXISTS late").await, ":1");
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ mod write;
 
 use std::io::BufRead as _;
 
+use bytes::Bytes;
 use serde_json::Value;
 
 use self::naming::{NAMED_MAX, listed, names};
@@ -25,7 +26,8 @@ const SHOWN_BYTES_MAX: usize = 40;
 
 /// Runs the command.
 pub async fn run(context: &Context, args: RestoreArgs) -> Done {
-    let plan = Plan::make(context, &bytes_of(&args.prefix, args.base64)?, &args).await?;
+    let prefix = bytes_of(&args.prefix, args.base64)?;
+    let plan = Plan::make(context, &prefix, &args).await?;
     if !plan.steps.is_empty() {
         let table = Table { header: &["ACTION", "KEY", "NOW", "RESTORED"], row };
         context.output.rows(&plan.steps, object, &table, "")?;
@@ -41,6 +43,7 @@ pub async fn run(context: &Context, args: RestoreArgs) -> Done {
     if !args.dry_run && !writes.is_empty() {
         if !args.yes {
             confirm(context, &counts(&writes, left, "set back", "delete", "leave")).await?;
+            expect_no_new_expiry(context, &prefix, &args, &writes).await?;
         }
         changed = write::apply(context, &writes, args.partial).await?;
     }
@@ -82,6 +85,31 @@ async fn confirm(context: &Context, question: &str) -> Result<(), Failure> {
         Ok(Ok(line)) if matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes") => Ok(()),
         _ => Err(Failure::no("NOT_CONFIRMED", "the answer wasn't yes; nothing was written")
             .next("add --yes to write without a question")),
+    }
+}
+
+/// Fails if a key has got an expiry while the question waited. That changes no revision, so the
+/// writes' comparisons would miss it.
+async fn expect_no_new_expiry(
+    context: &Context,
+    prefix: &[u8],
+    args: &RestoreArgs,
+    writes: &[&Step],
+) -> Result<(), Failure> {
+    if !writes.iter().any(|step| step.key.starts_with(b"redis/")) {
+        return Ok(());
+    }
+    let left = Plan::make(context, prefix, args)
+        .await?
+        .steps
+        .into_iter()
+        .filter(|step| matches!(step.action, Action::Leave(_)));
+    let is_written = |key: &Bytes| writes.binary_search_by(|step| step.key.cmp(key)).is_ok();
+    match write::changed_keys(&Vec::from_iter(left.map(|step| step.key).filter(is_written))) {
+        Some(changed) => {
+            Err(Failure::no("KEYS_CHANGED", format!("{changed}; nothing was written")).next("run the command again"))
+        }
+        None => Ok(()),
     }
 }
 
