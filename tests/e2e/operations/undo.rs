@@ -159,6 +159,7 @@ async fn a_restore_writes_only_after_a_yes_and_never_over_a_change_that_it_has_n
     let [hours, minutes, seconds] = [right_ms / 3_600_000 % 24, right_ms / 60_000 % 60, right_ms / 1000 % 60];
     let time = format!("{hours:02}:{minutes:02}:{seconds:02}.{:03}", right_ms % 1000);
     let line = format!("kv restore app/ --time {time}");
+    cli.fails(2, &words("kv restore app/ --time 0310 --dry-run")).await;
 
     assert_eq!(actions(&cli.objects(&words(&format!("{line} --dry-run"))).await), ["put app/a", "put app/b"]);
     for (options, answer, error, expected) in [

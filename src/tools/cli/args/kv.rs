@@ -312,7 +312,7 @@ pub struct RestoreArgs {
     /// The keys' prefix.
     pub prefix: OsString,
     /// Go back to this time: an age such as 2h, or a time in UTC such as 03:00 or 2026-03-01T03:00.
-    #[arg(long, group = "moment", value_name = "TIME", value_parser = crate::moment::parse)]
+    #[arg(long, group = "moment", value_name = "TIME", value_parser = time_with_unit)]
     pub time: Option<u64>,
     /// Go back to the state after this revision.
     #[arg(long, group = "moment", value_name = "REV", allow_negative_numbers = true, value_parser = number::<u64>(1..=u64::MAX))]
@@ -332,6 +332,14 @@ pub struct RestoreArgs {
     /// PREFIX is base64.
     #[arg(long)]
     pub base64: bool,
+}
+
+/// A bare number may be a revision, or a time without its colon, and a restore mustn't guess.
+fn time_with_unit(text: &str) -> Result<u64, String> {
+    if ringfence_input::values::bare(text).bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err("give an age with its unit, such as 30m, a time such as 03:10, or use --revision".to_owned());
+    }
+    crate::moment::parse(text)
 }
 
 /// The arguments of `kv purge`.

@@ -28,6 +28,9 @@ const SHOWN_BYTES_MAX: usize = 40;
 pub async fn run(context: &Context, args: RestoreArgs) -> Done {
     let prefix = bytes_of(&args.prefix, args.base64)?;
     let plan = Plan::make(context, &prefix, &args).await?;
+    if let Some(wall_ms) = args.time {
+        context.output.warn(&format!("the plan goes back to {}", wall_time(wall_ms)));
+    }
     if !plan.steps.is_empty() {
         let table = Table { header: &["ACTION", "KEY", "NOW", "RESTORED"], row };
         context.output.rows(&plan.steps, object, &table, "")?;
