@@ -41,7 +41,7 @@ fn spawned_calls() -> Vec<&'static str> {
             add_user(text, Some(text), &[]), change_roles(text, &[], &[]), set_password(text, None),
             add_password(text, text), retire_old_password(text),
             change_password(text, text, text), delete_user(text), put_role(any()), delete_role(text),
-            set_quotas(text, &[]);
+            set_quotas(text, &[]), authorization();
         Backup => next();
         CampaignChanges => next();
         Candidate => while_leading(|term| async move { ship(&term, text).await }),
@@ -59,7 +59,8 @@ fn spawned_calls() -> Vec<&'static str> {
             fence_with(|sql| any::<&tokio_postgres::Client>().batch_execute(sql), any());
         Joining => next_term(&any(), true);
         Kv => get(text), get_with(any()), put(text, text), put_with(text, text, any()), delete(text),
-            delete_with(any()), txn(any()), compact(1), advance(1), history(text, 1);
+            delete_with(any()), txn(any()), compact(1), advance(1), history(text, 1),
+            changes_as_sent(any()), history_as_sent(text.as_bytes(), 1), diff_as_sent(any()), purge_as_sent(any());
         LatchChanges => next();
         LeaderLatch => wait_for_leadership(), wait_for_term(), proclaim(text), successor(any()), step_down(),
             close(), shutdown();
