@@ -102,7 +102,7 @@ fn a_newer_format_is_verified_but_not_restored() {
     let bytes = std::mem::take(frames.out());
     let error = read(bytes.as_slice()).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-    assert_eq!(error.to_string(), "it has format 4, and this version reads format 3");
+    assert_eq!(error.to_string(), "it has format 7, and this version reads format 6");
     let summary = inspect(bytes.as_slice()).unwrap();
     assert_eq!((summary.header, summary.bytes), (header, bytes.len() as u64));
     for at in 0..bytes.len() {
