@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_the_header_and_listed_statuses_refuse() {
-        let (refusal, large) = (("Ringfence-Refused", &b"zu sp\xe4t"[..]), "1".repeat(BODY_BYTES_MAX + 1));
+        let (refusal, large) = (("Ringfence-Refused", "zu spät".as_bytes()), "1".repeat(BODY_BYTES_MAX + 1));
         for format in [1, 2] {
             assert_eq!(meaning(format, "step", 200, refusal, ""), "Err(Refused(\"zu spät\"))");
             assert!(meaning(format, "step", 402, TEXT, "declined").starts_with("Err(Refused("));
