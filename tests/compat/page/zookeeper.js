@@ -57,6 +57,8 @@ export async function aNodeOffersOnlyWhatWorks({ base, zookeeperPort, put }) {
   const offers = async (key, title) => {
     await visit(`${base}/#/keys/${encodeURIComponent(key)}`);
     await heading(title);
+    // The page learns of the tree with its next overview.
+    if (key === "zk/brokers") await sees("Only ZooKeeper's clients can write this node.");
     return page.getByRole("button", { name: /^(New key|Edit|Delete…|Restore…)$/ }).allInnerTexts();
   };
   await put("zkp/plain", "1");
