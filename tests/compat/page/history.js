@@ -81,6 +81,8 @@ export async function anExactNameComesFirst({ base, put, send, session, acquire 
   ]) {
     await find(text, /^\d+ results$/);
     await page.waitForURL(`${base}/#/${place}`);
+    // The arrival closes all dialogs, so the next search must come after it.
+    await page.getByRole("heading", { name: text }).first().waitFor();
   }
   await send("DELETE", `sessions/${owner}`);
 }
