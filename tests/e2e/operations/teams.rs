@@ -32,19 +32,17 @@ struct Flood {
 }
 
 impl Flood {
-    /// Calls from several tasks until the end. A refusal counts if it has these words.
-    async fn run(
-        &self,
-        ended: &Cell<bool>,
-        tasks: usize,
-        words: &str,
-        call: impl AsyncFn() -> ringfence_client::Result<()>,
-    ) {
+    /// Calls from several tasks until the end. Any quota's refusal counts, because the kinds compete
+    /// for the rate, and one may never get as far as its own quota.
+    async fn run(&self, ended: &Cell<bool>, tasks: usize, call: impl AsyncFn() -> ringfence_client::Result<()>) {
         let task = async || {
             while !ended.get() {
                 match call().await {
                     Ok(()) => self.done.update(|done| done + 1),
-                    Err(error) => self.refused.update(|refused| refused + u64::from(error.to_string().contains(words))),
+                    Err(error) if error.to_string().contains("web may have") => {
+                        self.refused.update(|refused| refused + 1)
+                    }
+                    Err(_) => {}
                 }
             }
         };
@@ -103,10 +101,11 @@ async fn one_command_limits_a_flooding_team_and_the_others_fail_no_call() {
     let put = async || hasty.kv().put(format!("web/{}", next_key.replace(next_key.get() + 1)), "").await.map(drop);
     let open = async || hasty.open_session(SessionOptions::new().ttl(HOUR)).await.map(|it| kept.borrow_mut().push(it));
     let operate = async {
-        let least = |count: fn(&Flood) -> &Cell<u64>| floods.iter().map(|flood| count(flood).get()).min();
-        poll("the flood", async || least(|flood| &flood.done), |done| *done > Some(100)).await;
+        let least_done = async || floods.iter().map(|flood| flood.done.get()).min();
+        poll("the flood", least_done, |done| *done > Some(100)).await;
         admin.text(&words("role quota web --requests 50 --keys 100 --sessions 100")).await;
-        poll("each refusal", async || least(|flood| &flood.refused), |refused| *refused > Some(0)).await;
+        let refusals = async || floods.each_ref().map(|flood| flood.refused.get());
+        poll("each kind's refusal", refusals, |refusals| !refusals.contains(&0)).await;
         let before = (batch_rounds.get(), kafka_rounds.get());
         tokio::time::sleep(Duration::from_secs(flood_seconds)).await;
         let rounds = async || (batch_rounds.get(), kafka_rounds.get());
@@ -115,14 +114,16 @@ async fn one_command_limits_a_flooding_team_and_the_others_fail_no_call() {
     };
     tokio::join!(
         operate,
-        reads.run(&ended, 32, "web may have 50 requests a second", read),
-        keys.run(&ended, 8, "web may have 100 keys", put),
-        sessions.run(&ended, 8, "web may have 100 sessions", open),
+        reads.run(&ended, 32, read),
+        keys.run(&ended, 8, put),
+        sessions.run(&ended, 8, open),
         with_certificate(batch, &ended, &batch_rounds),
         with_sasl(kafka, &ended, &kafka_rounds),
     );
-    assert_eq!(web.kv().put("web/one-more", "").await.unwrap_err().kind(), "STATE_FULL");
-    assert_eq!(web.open_session(SessionOptions::new()).await.unwrap_err().kind(), "STATE_FULL");
+    let full = web.kv().put("web/one-more", "").await.unwrap_err();
+    assert!(full.to_string().contains("web may have 100 keys"), "{full}");
+    let full = web.open_session(SessionOptions::new()).await.unwrap_err();
+    assert!(full.to_string().contains("web may have 100 sessions"), "{full}");
     let flood = floods.each_ref().map(|flood| (flood.done.get(), flood.refused.get()));
     println!("reads, keys, sessions (done, refused): {flood:?}; rounds: {batch_rounds:?}, {kafka_rounds:?}");
 }
