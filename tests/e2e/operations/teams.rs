@@ -32,8 +32,8 @@ struct Flood {
 }
 
 impl Flood {
-    /// Calls from several tasks until the end. Any quota's refusal counts, because the kinds compete
-    /// for the rate, and one may never get as far as its own quota.
+    /// Calls from several tasks until the end. Any quota's refusal counts, because the kinds
+    /// compete for the rate, and one may never get as far as its own quota.
     async fn run(&self, ended: &Cell<bool>, tasks: usize, call: impl AsyncFn() -> ringfence_client::Result<()>) {
         let task = async || {
             while !ended.get() {
