@@ -2,6 +2,8 @@
 //!
 //! An entry passes through a dozen of their tasks. Among the workers, each step would wake another
 //! thread. With one worker, and in the simulation, they run beside all other tasks.
+//!
+//! With three workers, this saves 30 % of the system calls of an entry in an unoptimised build.
 
 use std::{future::poll_fn, io, pin::pin, sync::OnceLock};
 
