@@ -1,4 +1,4 @@
-// What the page says about a holder's lease.
+// Tests the page's words about a holder's lease.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -97,7 +97,7 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<()> {
         // Skipped here: a client that attaches to a session proves its right with the session's
         // password.
         | Command::AttachSession { .. }
-| Command::AdoptSession { .. }
+        | Command::AdoptSession { .. }
         | Command::ForceRelease { .. }
         | Command::SetPermits { .. }
         | Command::AdvanceRevision { .. }

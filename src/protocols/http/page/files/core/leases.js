@@ -1,4 +1,4 @@
-// What is known of a lease's last renewal. It never shows that the holder still lives. The
+// Describes a lease's last renewal, which never shows that the holder still lives. The
 // cluster's clock stands still during an outage, so a renewal from before one looks recent until
 // the holder renews again.
 
